@@ -13,7 +13,7 @@ import (
 // These limits apply to a request.
 const (
 	MaxAlternatives = 20
-	MaxStops        = 16
+	MaxStops        = 32
 	MaxStopBytes    = 256 // of each stop string
 )
 

@@ -3,9 +3,12 @@ package tab
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf"
+	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf/gguftest"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnxtest"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -50,6 +53,39 @@ func TestTabAgreesWithNativeKernels(t *testing.T) {
 	s.MustRun("infer", s.WriteFile("net.onnx", network.Bytes()), "--input", s.WriteFile("x.csv", table), "--chunk-samples", "10")
 
 	tab.Await(`Number(document.getElementById("agreed").textContent) >= 6`)
+	s.Stop()
+	if contradicted := s.ReadHistory().Contradicted(); len(contradicted) > 0 {
+		t.Errorf("verdicts contradicted these workers: %v", contradicted)
+	}
+}
+
+// Every chunk needs the votes of both workers, and the rows must equal those of this machine in another order.
+func TestTabGeneratesTheSameTexts(t *testing.T) {
+	soaktest.Only(t)
+	browser := browsertest.Start(t)
+	s := site.Open(t, site.QuickPolicy())
+	s.StartWorkers(1, "--memory", "256")
+	tab := join(s, browser)
+	awaitState(tab, "Ready", "Working")
+	s.AwaitIdle(2)
+
+	model := s.WriteFile("m.gguf", gguftest.Model(gguftest.Shape{Architecture: "qwen3", Type: gguf.Q4K}).Bytes())
+	var prompts []string
+	for i := range 200 {
+		prompts = append(prompts, fmt.Sprintln("text", i*i))
+	}
+	generate := func(flags ...string) []string {
+		input := s.WriteFile("prompts.txt", []byte(strings.Join(prompts, "")))
+		args := []string{"generate", model, "--input", input, "--max-tokens", "8", "--top-p", "0.9", "--logprobs"}
+		return slices.Sorted(strings.Lines(s.MustRun(append(args, flags...)...).Out))
+	}
+	got := generate("--chunk-rows", "23")
+	slices.Reverse(prompts)
+	if want := generate("--local"); len(got) != len(prompts) || !slices.Equal(got, want) {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+
+	tab.Await(`Number(document.getElementById("agreed").textContent) >= 9`)
 	s.Stop()
 	if contradicted := s.ReadHistory().Contradicted(); len(contradicted) > 0 {
 		t.Errorf("verdicts contradicted these workers: %v", contradicted)

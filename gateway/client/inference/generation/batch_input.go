@@ -291,7 +291,7 @@ func (b *batchReader) readTokens(list jsontext.Value) (tokens []int32, err error
 
 func (b *batchReader) readChat(ctx context.Context, row *Row, body *object) error {
 	var list []jsontext.Value
-	var variables map[string]any
+	var given variables
 	var hasLogProbs bool
 	var alternatives, limit int
 	row.Call.IsChat = true
@@ -299,7 +299,7 @@ func (b *batchReader) readChat(ctx context.Context, row *Row, body *object) erro
 	hasLimit := body.take("max_completion_tokens", "a whole number", &limit)
 	body.take("logprobs", "true or false", &hasLogProbs)
 	body.take("top_logprobs", "a whole number", &alternatives)
-	body.take("chat_template_kwargs", "an object", &variables)
+	body.take("chat_template_kwargs", "an object", &given)
 	body.take("messages", "a list", &list)
 	if err := body.check(chatURL); err != nil {
 		return err
@@ -320,7 +320,7 @@ func (b *batchReader) readChat(ctx context.Context, row *Row, body *object) erro
 	if err != nil {
 		return err
 	}
-	prompt, err := b.model.render(ctx, messages, variables)
+	prompt, err := b.model.render(ctx, messages, given)
 	if err != nil {
 		return err
 	}

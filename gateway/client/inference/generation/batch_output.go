@@ -227,7 +227,7 @@ func (w *batchWriter) promptOffsets(prompt string, tokens []int32) (offsets []in
 		piece := w.model.piece(id)
 		spellings := []string{piece, strings.TrimPrefix(piece, " ")}
 		if piece == "" {
-			spellings = []string{w.model.tokenName(id)}
+			spellings = []string{w.model.vocabulary.Name(id)}
 		}
 		for _, spelling := range spellings {
 			if rest, ok := strings.CutPrefix(prompt, spelling); ok {
@@ -254,7 +254,7 @@ func countCharacters(part string) (n int) {
 func (w *batchWriter) label(id int32) string {
 	text := w.model.piece(id)
 	if text == "" {
-		text = w.model.tokenName(id)
+		text = w.model.vocabulary.Name(id)
 	}
 	switch {
 	case text == "":

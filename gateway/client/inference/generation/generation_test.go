@@ -13,6 +13,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf/gguftest"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
+	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/chat"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
@@ -178,6 +180,18 @@ func TestAnswersEndBeforeStopsAndStayText(t *testing.T) {
 	}
 }
 
+func TestStopStringMayNameAControlToken(t *testing.T) {
+	m := newTestModel(t)
+	text := func(s string) []interpreter.Token { return say(s, interpreter.FinishLength).Generated }
+	generated := slices.Concat(text("a"), []interpreter.Token{token(beginToken, 0)}, text("b"), []interpreter.Token{token(beginToken, 0)}, text("c<s>d"))
+	for stop, want := range map[string]string{"<s>": "a", "b<s>": "a", "<s>c": "ab", "<s>d": "abc", ">": "abc<s", "<unk>": "abc<s>d"} {
+		_, requests := command{file: "in.txt", content: "1", options: Options{Sampling: Sampling{Stop: []string{stop}}}}.requests(t, m)
+		if got := m.answer(&requests[0], &interpreter.Result{Generated: generated}); got != want {
+			t.Errorf("%q: got %q, want %q", stop, got, want)
+		}
+	}
+}
+
 func TestTerminalReceivesNoControlCharacters(t *testing.T) {
 	m := newTestModel(t)
 	for _, c := range []command{
@@ -212,6 +226,10 @@ func TestFieldWithAnUnusualNameMustExist(t *testing.T) {
 	if rows, _ := c.requests(t, newTestModel(t)); rows.Count != 2 || len(rows.Valid) != 1 {
 		t.Errorf("of %d rows, %v are valid", rows.Count, rows.Valid)
 	}
+	c.content = `{"id":1}` + "\n" + `{"id":2,"why?":"a"}`
+	c.options.Prompt = "{id} {why?}"
+	_, err := c.read(t, newTestModel(t))
+	checkContains(t, fmt.Sprint(err), `has the field "why?" of the prompt, but the first object lacks it`)
 }
 
 func TestRowThatExceedsAJobsFuelFailsAlone(t *testing.T) {
@@ -259,6 +277,23 @@ func TestChatPromptsHaveOneBeginToken(t *testing.T) {
 		if text := m.decode(tokens); tokens[0] != beginToken || tokens[1] == beginToken || text != " [system]S[user]U!M[assistant]" {
 			t.Errorf("%s: got %q from %v", c.file, text, tokens)
 		}
+	}
+}
+
+func TestTemplateVariablesKeepTheirType(t *testing.T) {
+	m := newTestModel(t)
+	_, requests := batchFile(chatURL, `"chat_template_kwargs":{"mood":1.0},"messages":[{"role":"user","content":"U"}]`).requests(t, m)
+	checkContains(t, m.decode(requests[0].Tokens), "U1.0[")
+}
+
+// Whether it is too slow depends on the machine, so it must not fail only its row.
+func TestSlowTemplateRefusesTheRun(t *testing.T) {
+	soaktest.Only(t) // It takes the template's time limit.
+	m := newTestModel(t)
+	m.templateSource = `{% for a in range(10000) %}{% for b in range(10000) %}{% for c in range(10000) %}{% endfor %}{% endfor %}{% endfor %}`
+	c := command{file: "in.txt", content: "1\n2", options: Options{Chat: true, MaxFailures: 9}}
+	if _, err := c.read(t, m); !errors.Is(err, chat.ErrTooSlow) {
+		t.Errorf("got the error %v", err)
 	}
 }
 

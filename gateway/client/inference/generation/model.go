@@ -2,22 +2,15 @@ package generation
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/chat"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/textmodel"
-	"github.com/shardy-network/orchestrator/gateway/client/submit"
-)
-
-// A chat template is refused once it has failed maxSlowFailures times, each after more than slowFailure.
-const (
-	maxSlowFailures = 3
-	slowFailure     = 2 * time.Second
 )
 
 // A Model is a language model with its tokenizer and chat template. It is not safe for concurrent use.
@@ -26,12 +19,11 @@ type Model struct {
 	Name string // for the output
 
 	vocabulary *textmodel.Vocabulary
-	pieces     []string // the bytes that each token adds to a text
+	stops      stopMatcher
 
 	templateSource string
 	template       *chat.Template // nil until it is needed
 	templateErr    error
-	slowFailures   []error // of the template
 }
 
 // NewModel reads a GGUF file. The weights of its decoder refer to data. The caller must close the model.
@@ -51,8 +43,8 @@ func NewModel(name string, data []byte) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.pieces = m.vocabulary.Pieces()
-	m.Decoder, err = plan.NewDecoder(f, m.pieces, m.vocabulary.EndTokens())
+	m.stops = newStopMatcher(m.vocabulary)
+	m.Decoder, err = plan.NewDecoder(f, m.stops.pieces, m.vocabulary.EndTokens())
 	if err != nil {
 		return nil, err
 	}
@@ -78,8 +70,8 @@ func (m *Model) openTemplate() error {
 	case !m.HasTemplate():
 		m.templateErr = unsupportedf("%s has no chat template: give it plain prompts", m.Name)
 	default:
-		begin, _ := m.vocabulary.Begin()
-		template, err := chat.New(m.templateSource, m.tokenName(begin), m.tokenName(m.vocabulary.End()))
+		v := m.vocabulary
+		template, err := chat.New(m.templateSource, v.Name(v.Begin()), v.Name(v.End()))
 		if err != nil {
 			m.templateErr = unsupportedf("%s: %w", m.Name, err)
 			break
@@ -89,37 +81,26 @@ func (m *Model) openTemplate() error {
 	return m.templateErr
 }
 
+// variables has the further values for a chat template. They stay in JSON, because a template prints 1 and 1.0 differently.
+type variables map[string]jsontext.Value
+
 // render returns the prompt for the next answer in a conversation.
-func (m *Model) render(ctx context.Context, messages []chat.Message, variables map[string]any) (string, error) {
+func (m *Model) render(ctx context.Context, messages []chat.Message, given variables) (string, error) {
 	if err := m.openTemplate(); err != nil {
 		return "", err
 	}
-	begin := time.Now()
-	prompt, err := m.template.Render(ctx, messages, variables)
-	if err != nil && time.Since(begin) > slowFailure {
-		m.slowFailures = append(m.slowFailures, err)
+	values := map[string]any{}
+	for name, value := range given {
+		values[name] = value
 	}
-	return prompt, err
+	return m.template.Render(ctx, messages, values)
 }
 
-// checkTemplateSpeed refuses a template that keeps running into its time limit. It could otherwise take that long for
-// every row.
-func (m *Model) checkTemplateSpeed() error {
-	if len(m.slowFailures) < maxSlowFailures {
-		return nil
-	}
-	return submit.Refusedf("%s: %w", m.Name, m.slowFailures[0])
-}
-
-// encode returns the tokens of a prompt. If the model's texts begin with a special token, the prompt has it once,
-// whether or not a template has written it. No end token is appended, because the text is to be continued.
+// encode returns the tokens of a prompt.
 func (m *Model) encode(prompt string) ([]int32, error) {
-	tokens, err := m.vocabulary.Encode(prompt, textmodel.EncodeOptions{ParseSpecial: true})
+	tokens, err := m.vocabulary.EncodePrompt(prompt)
 	if err != nil {
 		return nil, fmt.Errorf("the prompt cannot be tokenised: %w", err)
-	}
-	if begin, isAdded := m.vocabulary.Begin(); isAdded && (len(tokens) == 0 || tokens[0] != begin) {
-		tokens = append([]int32{begin}, tokens...)
 	}
 	return tokens, nil
 }
@@ -134,12 +115,4 @@ func (m *Model) decode(tokens []int32) string {
 }
 
 // piece returns the bytes that a token adds to a text.
-func (m *Model) piece(id int32) string { return m.pieces[id] }
-
-// tokenName returns the spelling of a token in the vocabulary, or "" if that has no such token.
-func (m *Model) tokenName(id int32) string {
-	if id < 0 || int(id) >= len(m.pieces) {
-		return ""
-	}
-	return m.vocabulary.Name(id)
-}
+func (m *Model) piece(id int32) string { return m.vocabulary.Pieces()[id] }

@@ -44,8 +44,8 @@ func (s *Sampling) check(name func(field string) string) error {
 		return fmt.Errorf("%s is %d: want a positive number, or 0 for all tokens", name("top_k"), s.TopK)
 	case !(float32(s.TopP) > 0 && s.TopP <= 1):
 		return fmt.Errorf("%s is %v: want more than 0 and at most 1", name("top_p"), s.TopP)
-	case len(s.Stop) > interpreter.MaxStops || slices.ContainsFunc(s.Stop, isBadStop):
-		return fmt.Errorf("%s: want at most %d strings of 1 to %d bytes", name("stop"), interpreter.MaxStops, interpreter.MaxStopBytes)
+	case len(s.Stop) > maxStops || slices.ContainsFunc(s.Stop, isBadStop):
+		return fmt.Errorf("%s: want at most %d strings of 1 to %d bytes", name("stop"), maxStops, interpreter.MaxStopBytes)
 	}
 	return nil
 }
@@ -180,11 +180,11 @@ func (o *Options) validateChoices(f *submit.Request) error {
 	return nil
 }
 
-func (o *Options) variables() (variables map[string]any, err error) {
-	if o.TemplateVariables != "" && json.Unmarshal([]byte(o.TemplateVariables), &variables) != nil {
+func (o *Options) variables() (given variables, err error) {
+	if o.TemplateVariables != "" && json.Unmarshal([]byte(o.TemplateVariables), &given) != nil {
 		return nil, submit.Usagef(`--template-variables: want a JSON object, such as {"enable_thinking":false}`)
 	}
-	return variables, nil
+	return given, nil
 }
 
 // tableFormat follows the rules of a sweep's table, except that the default is JSON Lines.

@@ -95,14 +95,7 @@ func (m *Model) answer(request *interpreter.Request, result *interpreter.Result)
 	if result.Finish == interpreter.FinishEndToken {
 		tokens = tokens[:len(tokens)-1]
 	}
-	text := m.decode(tokens)
-	end := len(text)
-	for _, stop := range request.Stop {
-		if at := strings.Index(text, stop); at >= 0 {
-			end = min(end, at)
-		}
-	}
-	return text[:end]
+	return m.stops.cut(tokens, request.Stop)
 }
 
 // validText replaces the bytes that are not UTF-8. A model can generate any bytes, and a limit of tokens can fall within

@@ -28,7 +28,7 @@ type prompter struct {
 	isChat          bool
 	hasSystem       bool
 	hasDefaultLimit bool
-	variables       map[string]any
+	variables       variables
 
 	sources   []string // the values of the flags that may have placeholders
 	templates []sweep.Template
@@ -72,6 +72,11 @@ func (p *prompter) placeholders() (names []string) {
 		names = append(names, sweep.Placeholders(source)...)
 	}
 	return names
+}
+
+// mentions reports whether a flag has a name in braces.
+func (p *prompter) mentions(name string) bool {
+	return slices.ContainsFunc(p.sources, func(source string) bool { return strings.Contains(source, "{"+name+"}") })
 }
 
 // parse prepares the templates for a table with the given columns.

@@ -1,7 +1,6 @@
 package generation
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -13,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/events/safetext"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/chat"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/gateway/client/submit/sweep"
 )
@@ -158,8 +158,11 @@ func (s *Rows) describeFailure(row *Row) string {
 // add appends a row, which has failed if cause is not nil or if its requests exceed a limit. seed is that of its first
 // request, or nil for the default. The error ends the run.
 func (r *reader) add(ctx context.Context, row *Row, seed *uint64, cause error) error {
-	if err := cmp.Or(context.Cause(ctx), r.model.checkTemplateSpeed()); err != nil {
+	if err := context.Cause(ctx); err != nil {
 		return err
+	}
+	if errors.Is(cause, chat.ErrTooSlow) { // The row would not fail on every machine.
+		return submit.Refusedf("%s, %s %d: %w", r.inputName(), r.unit(), row.Number, cause)
 	}
 	var size Size
 	if cause == nil {
@@ -207,6 +210,10 @@ func (r *reader) check(row *Row) (size Size, err error) {
 			q.MaxTokens = max(1, min(q.MaxTokens, r.model.Context-len(q.Tokens)))
 		}
 		if err := r.checkLength(q); err != nil {
+			return size, err
+		}
+		q.Stop, err = r.model.stops.forJob(q.Stop)
+		if err != nil {
 			return size, err
 		}
 		withoutAnswer := *q

@@ -91,8 +91,9 @@ func (t *tableReader) setColumns(names []string) error {
 		}
 		return submit.Usagef("%w", err)
 	}
-	t.used = append(t.used, t.prompter.usedColumns()...) // A column's name need not look like one.
-	if t.kind != promptInput && len(t.prompter.usedColumns()) == 0 {
+	inPrompts := t.prompter.usedColumns()
+	t.used = append(t.used, inPrompts...) // A column's name need not look like one.
+	if t.kind != promptInput && len(inPrompts) == 0 {
 		return submit.Usagef("--prompt uses no column, so all rows would have the same prompt: add one, such as {%s}", names[0])
 	}
 	t.columns = names
@@ -227,7 +228,14 @@ func (t *tableReader) readDocuments(ctx context.Context) error {
 			values[name] = fieldValue(fields[name])
 		}
 		for _, name := range names {
-			if _, known := values[name]; !known && !isNoted {
+			if _, known := values[name]; known {
+				continue
+			}
+			if t.prompter.mentions(name) { // All earlier prompts have the placeholder as their text.
+				return submit.Usagef("line %d of %s has the field %.60q of the prompt, but the first object lacks it: add it there",
+					line.Number, t.inputName(), name)
+			}
+			if !isNoted {
 				isNoted = true
 				t.ws.AddNotes(fmt.Sprintf("the results omit the fields that the first object lacks, such as %.60q in line %d", name, line.Number))
 			}

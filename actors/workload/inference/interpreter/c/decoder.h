@@ -41,7 +41,7 @@ static u32 capacity; // the positions of each Context; a multiple of STRIP
 static f64 frequencies[MAX_ROTATED / 2];
 
 #define BUFFER(name) (NUMBERS + model->at.name)
-static inline u32 address_of(const f32 *p) { return p - NUMBERS; }
+static inline u32 address_of(const f32 *p) { return ((u32)p - PLAN) / 4; } // A difference of pointers would end at 2 GiB.
 static inline u32 stride_of(const Matrix *m) { return m->strips * STRIP; } // between the rows of its result
 static inline u32 value_columns(void) { return round_up(model->head_size, STRIP); }
 static inline u32 key_words(void) { return capacity * model->head_size / 2; }

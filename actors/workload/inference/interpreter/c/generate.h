@@ -2,7 +2,7 @@
 //
 // A request's prompt is computed when a Text is free for it. All open texts then advance together, by one token at a time.
 // Their records are written as they arise.
-enum { MAX_ALTERNATIVES = 20, MAX_STOPS = 16, MAX_STOP_BYTES = 256 };
+enum { MAX_ALTERNATIVES = 20, MAX_STOPS = 32, MAX_STOP_BYTES = 256 };
 enum { OTHER_TOKEN, BEST_TOKEN, FINISH };
 enum { FINISH_LENGTH, FINISH_END_TOKEN, FINISH_STOP_STRING, FINISH_OVERFLOW };
 

@@ -15,7 +15,7 @@ const (
 
 // knownCode is the hash of the interpreter's code, as admission links and meters it. Before it is changed, this package
 // must be brought in line with the interpreter, which the sandbox's FuzzNativeSteps checks.
-const knownCode = "1bfbc2cb6f05e04cebee4486b6f805c90226ddb0d3ac90c9ed2079315fc2b2be"
+const knownCode = "25ac0191f7bf8d86514a98363e31e8427481f3117db9499da3077e6a961ce833"
 
 const maxCodeBytes = 1 << 20 // A larger module need not be hashed.
 
@@ -39,7 +39,7 @@ func CodeHash(code []byte) string {
 func IsKnown(code []byte) bool { return CodeHash(code) == knownCode }
 
 // Adapt returns the interpreter with an import in place of its first function, which takes that function's index.
-// code MUST be known, or be the result of wasm.MakePortable for known code.
+// code MUST be known, or be the result of wasm.MakePortable or wasm.HideHighAddresses for known code.
 func Adapt(code []byte) []byte {
 	m := wasmbin.Decode(code, wasmbin.Dialect{})
 	m.Imports = []wasmbin.Import{{Module: ImportModule, Name: ImportName, Type: m.Functions[0].Type}}

@@ -21,6 +21,9 @@ import (
 // maxSourceBytes limits the size of a template. Real ones have less than 30 KiB.
 const maxSourceBytes = 1 << 20
 
+// ErrTooSlow is the error of a template that has reached its time limit. Unlike the other errors, it depends on the machine.
+var ErrTooSlow = errors.New("the chat template was stopped because it runs for too long")
+
 // A Message is one turn of a conversation.
 type Message struct{ Role, Content string }
 

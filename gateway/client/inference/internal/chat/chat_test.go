@@ -166,7 +166,9 @@ func TestEndlessTemplateIsStopped(t *testing.T) {
 	}
 	defer template.Close()
 	_, err = template.Render(t.Context(), nil, nil)
-	checkError(t, err, "runs for too long")
+	if !errors.Is(err, ErrTooSlow) {
+		t.Errorf("got the error %v", err)
+	}
 }
 
 func TestContextStopsRendering(t *testing.T) {

@@ -79,7 +79,7 @@ func (p *process) failure() error {
 	output := p.stderr.String()
 	switch {
 	case strings.Contains(output, timeExceeded):
-		return errors.New("the chat template was stopped because it runs for too long")
+		return ErrTooSlow
 	case strings.Contains(output, "stack overflow"):
 		return errors.New("the chat template was stopped because it is nested too deeply or calls itself endlessly")
 	case strings.Contains(output, memoryExceeded), strings.Contains(output, "cannot allocate memory"):

@@ -21,7 +21,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf/gguftest"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/events/soaktest"
-	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/textmodel"
 )
 
 // A llamaServer is a process of llama.cpp with one model.
@@ -195,7 +194,7 @@ func TestTrainedModelAgreesWithLlama(t *testing.T) {
 	var requests []request
 	for _, subject := range []string{"Lily", "Tom", "The dog", "A little bird", "Mom", "The old man", "Sue", "Ben", "The big cat", "A frog"} {
 		for _, verb := range []string{"saw a", "wanted to", "was very", "found", "went to", "liked", "had a", "said,", "could not", "ran"} {
-			tokens, err := m.vocabulary.Encode(subject+" "+verb, textmodel.EncodeOptions{AddSpecial: true})
+			tokens, err := m.vocabulary.EncodePrompt(subject + " " + verb)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -213,7 +212,7 @@ func TestTrainedModelAgreesWithLlama(t *testing.T) {
 		}
 	}
 
-	text, err := m.vocabulary.Encode(story, textmodel.EncodeOptions{AddSpecial: true})
+	text, err := m.vocabulary.EncodePrompt(story)
 	if err != nil {
 		t.Fatal(err)
 	}

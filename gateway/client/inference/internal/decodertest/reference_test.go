@@ -47,6 +47,7 @@ type reference struct {
 	shape        gguftest.Shape
 	tensors      map[string][]float64
 	keys, values map[int][][]float64 // by layer and position
+	roundsCache  bool                // It keeps them in float16, as a job does.
 }
 
 func newReference(shape gguftest.Shape, f *gguftest.File) *reference {
@@ -113,11 +114,20 @@ func (r *reference) heads(name string, x []float64, position int) []float64 {
 	return all
 }
 
+func (r *reference) forCache(x []float64) []float64 {
+	if r.roundsCache {
+		for i := range x {
+			x[i] = float64(float16.Fromfloat32(float32(x[i])).Float32())
+		}
+	}
+	return x
+}
+
 func (r *reference) attend(layer int, prefix string, x []float64) []float64 {
 	position, size := len(r.keys[layer]), r.shape.HeadSize
 	queries := r.heads(prefix+"attn_q", x, position)
-	r.keys[layer] = append(r.keys[layer], r.heads(prefix+"attn_k", x, position))
-	r.values[layer] = append(r.values[layer], r.multiply(prefix+"attn_v", x))
+	r.keys[layer] = append(r.keys[layer], r.forCache(r.heads(prefix+"attn_k", x, position)))
+	r.values[layer] = append(r.values[layer], r.forCache(r.multiply(prefix+"attn_v", x)))
 	mixed := make([]float64, len(queries))
 	for head := range r.shape.Heads {
 		group := head / (r.shape.Heads / r.shape.Groups) * size
@@ -151,8 +161,9 @@ func (r *reference) next(token int32) []float64 {
 	return logSoftmax(r.multiply("output", r.normalize("output", x)))
 }
 
+// A job's cache has 11 significant bits, and all its other numbers have at least 15. It should thus be about as far from the exact
+// result as a reference that rounds only its cache. The tolerance is twice that distance, because the two round other numbers.
 func TestLogProbabilitiesFollowTheDefinition(t *testing.T) {
-	const tolerance = 0.04 // The cache has 11 significant bits, and the logits reach 15.
 	shapes := []gguftest.Shape{{Architecture: "qwen2", Layers: 1, Width: 24, Hidden: 44, Heads: 3, Groups: 3, HeadSize: 12}}
 	for i, kind := range allTypes {
 		shapes = append(shapes, gguftest.Shape{
@@ -165,21 +176,26 @@ func TestLogProbabilitiesFollowTheDefinition(t *testing.T) {
 		f := gguftest.Model(shape)
 		tokens := randomTokens(rand.New(rand.NewPCG(1, 2)), 70, shape.Vocabulary)
 		scored := open(t, f.Bytes()).run(1, request{Tokens: tokens, Scored: len(tokens) - 1, Alternatives: 5})[0].Scored
-		r := newReference(shape, f)
-		worst := 0.0
+		r, rounding := newReference(shape, f), newReference(shape, f)
+		rounding.roundsCache = true
+		worst, tolerance := 0.0, 0.0
 		for i, token := range scored {
 			want := r.next(tokens[i])
+			rounded := rounding.next(tokens[i])
+			tolerance = max(tolerance, 2*math.Abs(rounded[token.ID]-want[token.ID]))
 			worst = max(worst, math.Abs(float64(token.LogProb)-want[token.ID]))
 			sorted := slices.Sorted(slices.Values(want))
 			for rank, c := range token.Alternatives {
+				tolerance = max(tolerance, 2*math.Abs(rounded[c.ID]-want[c.ID]))
 				worst = max(worst, math.Abs(float64(c.LogProb)-want[c.ID]), math.Abs(float64(c.LogProb)-sorted[len(sorted)-1-rank]))
 			}
 			if token.IsBest != (token.ID == token.Alternatives[0].ID) {
 				t.Errorf("%+v: position %d has %+v", shape, i, token)
 			}
 		}
+		t.Logf("%v: the log-probabilities differ by up to %.4f, and may by %.4f", shape.Type, worst, tolerance)
 		if len(scored) != len(tokens)-1 || !(worst < tolerance) {
-			t.Errorf("%+v: %d log-probabilities differ by up to %g", shape, len(scored), worst)
+			t.Errorf("%+v: %d log-probabilities differ too much", shape, len(scored))
 		}
 	}
 }

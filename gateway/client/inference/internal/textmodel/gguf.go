@@ -52,7 +52,7 @@ const (
 	normalToken      tokenType = 1
 	unknownToken     tokenType = 2
 	controlToken     tokenType = 3
-	userDefinedToken tokenType = 4 // is recognised in every text, and bypasses the scheme
+	userDefinedToken tokenType = 4 // stands for its text, but bypasses the scheme
 	byteToken        tokenType = 6 // is written like <0x41>
 )
 
@@ -158,25 +158,13 @@ func (v *Vocabulary) decodeTokens(t *tokenTable) error {
 	return nil
 }
 
-// EncodeOptions says how special tokens are treated.
-type EncodeOptions struct {
-	AddSpecial   bool // add the tokens that the model expects before and after a text
-	ParseSpecial bool // recognise control tokens, such as <|im_end|>, in the text
-}
-
-// Encode returns the tokens of a text. It takes time in O(n log n) for n bytes.
-func (v *Vocabulary) Encode(text string, o EncodeOptions) (ids []int32, err error) {
+// Encode returns the tokens of a text, in which it recognises special tokens such as <|im_end|>. It adds none. It takes time in
+// O(n log n) for n bytes.
+func (v *Vocabulary) Encode(text string) (ids []int32, err error) {
 	if !utf8.ValidString(text) {
 		return nil, errors.New("the text is not valid UTF-8")
 	}
-	if o.AddSpecial && v.addsBegin {
-		ids = append(ids, v.begin)
-	}
-	recognised := &v.userDefined
-	if o.ParseSpecial {
-		recognised = &v.all
-	}
-	for _, p := range recognised.split(text) {
+	for _, p := range v.special.split(text) {
 		if p.added {
 			ids = append(ids, p.id)
 			continue
@@ -186,10 +174,17 @@ func (v *Vocabulary) Encode(text string, o EncodeOptions) (ids []int32, err erro
 			return nil, err
 		}
 	}
-	if o.AddSpecial && v.addsEnd {
-		ids = append(ids, v.end)
-	}
 	return ids, nil
+}
+
+// EncodePrompt is like Encode for a text that the model is to continue. If its texts begin with a special token, the result
+// has that once, whether or not a template has written it.
+func (v *Vocabulary) EncodePrompt(text string) ([]int32, error) {
+	ids, err := v.Encode(text)
+	if err == nil && v.addsBegin && (len(ids) == 0 || ids[0] != v.begin) {
+		ids = slices.Insert(ids, 0, v.begin)
+	}
+	return ids, err
 }
 
 // Pieces returns for each ID the bytes that it contributes to generated text. They need not be UTF-8, and are empty for
@@ -208,8 +203,8 @@ func (v *Vocabulary) Name(id int32) string {
 // EndTokens returns the tokens that end generation, in ascending order. The caller must not change the result.
 func (v *Vocabulary) EndTokens() []int32 { return v.endTokens }
 
-// Begin returns the token that begins a text (BOS), or -1, and whether [EncodeOptions.AddSpecial] adds it.
-func (v *Vocabulary) Begin() (id int32, isAdded bool) { return v.begin, v.addsBegin }
+// Begin returns the token that begins a text (BOS), or -1.
+func (v *Vocabulary) Begin() int32 { return v.begin }
 
 // End returns the token that ends a text (EOS), or -1.
 func (v *Vocabulary) End() int32 { return v.end }

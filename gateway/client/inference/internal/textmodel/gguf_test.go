@@ -163,11 +163,11 @@ func recordLlama(t *testing.T) {
 	}
 }
 
-func checkIDs(t *testing.T, v *Vocabulary, text string, o EncodeOptions, want ...int32) {
+func checkIDs(t *testing.T, encode func(string) ([]int32, error), text string, want ...int32) {
 	t.Helper()
-	got, err := v.Encode(text, o)
+	got, err := encode(text)
 	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("%q with %+v: got %v and the error %v, want %v", text, o, got, err, want)
+		t.Errorf("%q: got %v and the error %v, want %v", text, got, err, want)
 	}
 }
 
@@ -190,7 +190,11 @@ func TestSampleVocabulariesEqualLlamaCpp(t *testing.T) {
 			}
 			v := mustRead(t, sampleVocabulary(name).file())
 			for i, text := range sampleTexts {
-				checkIDs(t, v, text, EncodeOptions{AddSpecial: true, ParseSpecial: true}, want[name][i]...)
+				ids := want[name][i]
+				if v.addsBegin && strings.HasPrefix(text, "<s>") { // llama.cpp adds a second token that begins the text.
+					ids = ids[1:]
+				}
+				checkIDs(t, v.EncodePrompt, text, ids...)
 			}
 		})
 	}
@@ -225,7 +229,7 @@ func TestVocabularyTestsOfLlamaCppPass(t *testing.T) {
 				if err := json.Unmarshal([]byte("["+strings.Join(strings.Fields(lines[i]), ",")+"]"), &want); err != nil {
 					t.Fatal(err)
 				}
-				checkIDs(t, v, text, EncodeOptions{}, want...)
+				checkIDs(t, v.Encode, text, want...)
 			}
 		})
 	}
@@ -254,39 +258,37 @@ func TestTokensAreDescribed(t *testing.T) {
 	if want := []int32{2, 8, 9, 10}; !slices.Equal(v.EndTokens(), want) {
 		t.Errorf("got the end tokens %v, want %v", v.EndTokens(), want)
 	}
-	if begin, isAdded := v.Begin(); begin != 1 || !isAdded || v.End() != 2 {
-		t.Errorf("got BOS %d (added: %t) and EOS %d", begin, isAdded, v.End())
+	if v.Begin() != 1 || v.End() != 2 {
+		t.Errorf("got BOS %d and EOS %d", v.Begin(), v.End())
 	}
 	v = mustRead(t, tinyBPE.file())
 	if want := []string{" ", "a", " a", "\xc3"}; !slices.Equal(v.Pieces(), want) {
 		t.Errorf("got the pieces %q, want %q", v.Pieces(), want)
 	}
-	if begin, isAdded := v.Begin(); begin != -1 || isAdded || v.End() != -1 {
-		t.Errorf("got BOS %d (added: %t) and EOS %d", begin, isAdded, v.End())
+	if v.Begin() != -1 || v.End() != -1 {
+		t.Errorf("got BOS %d and EOS %d", v.Begin(), v.End())
 	}
 }
 
 func TestSpecialTokensFollowTheSettings(t *testing.T) {
 	v := mustRead(t, tinySentencePiece.file())
-	checkIDs(t, v, "", EncodeOptions{AddSpecial: true}, 1)
-	checkIDs(t, v, "a<think>a\n", EncodeOptions{}, 5, 7, 5, 6)
-	checkIDs(t, v, "<|im_end|> a", EncodeOptions{ParseSpecial: true}, 9, 3, 5)
+	checkIDs(t, v.EncodePrompt, "", 1)
+	checkIDs(t, v.EncodePrompt, "<s>a", 1, 5)
+	checkIDs(t, v.Encode, "a<think>a\n", 5, 7, 5, 6)
+	checkIDs(t, v.Encode, "<|im_end|> a", 9, 3, 5)
 
 	v = mustRead(t, tinySentencePiece.with(settings{"add_bos_token": false, "add_eos_token": true, "add_space_prefix": false}).file())
-	checkIDs(t, v, "a a", EncodeOptions{AddSpecial: true}, 4, 5, 2)
+	checkIDs(t, v.EncodePrompt, "a a", 4, 5) // A prompt is continued, so it gets no end token.
 
 	v = mustRead(t, tinySentencePiece.with(settings{"general.name": "Phi-3 Mini"}).file())
-	checkIDs(t, v, "<|im_end|>\n a", EncodeOptions{ParseSpecial: true}, 9, 5)
-
-	v = mustRead(t, sampleVocabulary("qwen2").file())
-	checkIDs(t, v, "<s>", EncodeOptions{}, 4+'<', 4+'s', 4+'>')
+	checkIDs(t, v.Encode, "<|im_end|>\n a", 9, 5)
 }
 
 func TestTextsAreNeverShortenedSilently(t *testing.T) {
 	for _, s := range []settings{tinySentencePiece, tinyBPE} {
 		v := mustRead(t, s.file())
 		for text, want := range map[string]string{"a é": "U+00E9", "a\xff": "not valid UTF-8"} {
-			if _, err := v.Encode(text, EncodeOptions{}); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := v.Encode(text); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s, %q: got the error %v, want one with %q", s["model"], text, err, want)
 			}
 		}
@@ -313,7 +315,6 @@ func TestUnsupportedVocabulariesAreRefusedByName(t *testing.T) {
 		"token_type has 1 elements":      tinyBPE.with(settings{"token_type": []int32{1}}),
 		"type of a byte":                 tinyBPE.with(settings{"token_type": []int32{1, 6, 1, 1}}),
 		"bos_token_id":                   tinyBPE.with(settings{"add_bos_token": true, "bos_token_id": uint32(4)}),
-		"eos_token_id":                   tinyBPE.with(settings{"add_eos_token": true}),
 		"scores has 1 elements":          tinySentencePiece.with(settings{"scores": []float32{0}}),
 		"not a number":                   tinySentencePiece.with(settings{"scores": slices.Repeat([]float32{float32(math.NaN())}, 12)}),
 		"special token 0 has 257 bytes":  {"model": "llama", "tokens": []string{many[0] + "a", "b"}, "token_type": []int32{3, 3}},
@@ -328,7 +329,7 @@ func TestUnsupportedVocabulariesAreRefusedByName(t *testing.T) {
 // checkRoundTrip checks that the pieces of a text's tokens form the text. It requires a sample vocabulary.
 func checkRoundTrip(t *testing.T, v *Vocabulary, text string) {
 	t.Helper()
-	ids, err := v.Encode(text, EncodeOptions{})
+	ids, err := v.Encode(text)
 	if err != nil {
 		t.Fatalf("%.40q: %v", text, err)
 	}
@@ -365,7 +366,7 @@ func FuzzEncode(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		// SentencePiece adds a space after a special token.
-		text = strings.ReplaceAll(strings.ToValidUTF8(text, "?"), "<think>", " ")
+		text = strings.ReplaceAll(strings.ToValidUTF8(text, "?"), "<", " ")
 		for _, v := range vocabularies {
 			checkRoundTrip(t, v, text)
 		}
@@ -374,13 +375,13 @@ func FuzzEncode(f *testing.F) {
 
 func FuzzVocabulary(f *testing.F) {
 	f.Add(tinySentencePiece.with(settings{"scores": make([]float32, 12)}).file(), "a a<think><s>\n")
-	f.Add(tinyBPE.with(settings{"eos_token_id": uint32(1), "add_eos_token": true}).file(), "a  a")
+	f.Add(tinyBPE.with(settings{"bos_token_id": uint32(1), "add_bos_token": true}).file(), "a  a")
 	f.Fuzz(func(t *testing.T, data []byte, text string) {
 		v, err := readFile(data)
 		if err != nil {
 			return
 		}
-		ids, err := v.Encode(text, EncodeOptions{AddSpecial: true, ParseSpecial: true})
+		ids, err := v.EncodePrompt(text)
 		if err == nil && !utf8.ValidString(text) {
 			t.Error("invalid UTF-8 was accepted")
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf"
 )
 
-// These limits bound the depth and the size of the tries of special tokens. Speech models need the most space, for tens of
+// These limits bound the depth and the size of the trie of special tokens. Speech models need the most space, for tens of
 // thousands of short tokens.
 const (
 	maxSpecialTokenBytes = 256
@@ -19,16 +19,15 @@ const (
 
 // delimiters are the tokens that begin and end a text.
 type delimiters struct {
-	begin, end         int32 // may be noToken, unless they are added
-	addsBegin, addsEnd bool
+	begin, end int32 // may be noToken
+	addsBegin  bool  // A text begins with begin, which then exists.
 }
 
 // specialTokens are the tokens of a GGUF file that bypass its scheme or have a role.
 type specialTokens struct {
 	delimiters
-	endTokens   []int32     // ascending
-	userDefined addedTokens // are recognised in every text
-	all         addedTokens // also has the control tokens and the unknown token
+	endTokens []int32     // ascending
+	special   addedTokens // the control tokens, the unknown token and the user-defined ones
 }
 
 // endNames lists the tokens that end generation in any vocabulary. Many files do not declare them, so llama.cpp recognises
@@ -82,24 +81,19 @@ func readSpecialTokens(m gguf.Metadata, t *tokenTable, defaults delimiters) (s s
 	if err != nil {
 		return s, err
 	}
-	err = s.buildTries(t, strings.ToLower(modelName))
+	err = s.buildTrie(t, strings.ToLower(modelName))
 	return s, err
 }
 
 func readDelimiters(m gguf.Metadata, t *tokenTable, defaults delimiters) (d delimiters, err error) {
-	var errs [2]error
 	d.begin = t.readID(m, "bos", defaults.begin)
 	d.end = t.readID(m, "eos", defaults.end)
-	d.addsBegin, errs[0] = m.Bool(keyPrefix+"add_bos_token", defaults.addsBegin)
-	d.addsEnd, errs[1] = m.Bool(keyPrefix+"add_eos_token", defaults.addsEnd)
-	if err := errors.Join(errs[:]...); err != nil {
+	d.addsBegin, err = m.Bool(keyPrefix+"add_bos_token", defaults.addsBegin)
+	if err != nil {
 		return d, err
 	}
 	if d.addsBegin && d.begin == noToken {
 		return d, errors.New("the tokenizer adds a token before each text, but tokenizer.ggml.bos_token_id names none")
-	}
-	if d.addsEnd && d.end == noToken {
-		return d, errors.New("the tokenizer adds a token after each text, but tokenizer.ggml.eos_token_id names none")
 	}
 	return d, nil
 }
@@ -128,7 +122,7 @@ func (t *tokenTable) markControl(names ...string) int32 {
 	return noToken
 }
 
-func (s *specialTokens) buildTries(t *tokenTable, modelName string) error {
+func (s *specialTokens) buildTrie(t *tokenTable, modelName string) error {
 	// Most special tokens of Phi-3 absorb the white space after them. A file cannot say so, and only its name reveals it.
 	isPhi3 := strings.Contains(modelName, "phi-3") || strings.Contains(modelName, "phi3")
 	total := 0
@@ -152,10 +146,7 @@ func (s *specialTokens) buildTries(t *tokenTable, modelName string) error {
 			ID:     int32(id),
 			RStrip: isPhi3 && text != "<unk>" && text != "<s>" && text != "<|endoftext|>",
 		}
-		s.all.insert(text, token)
-		if kind == userDefinedToken {
-			s.userDefined.insert(text, token)
-		}
+		s.special.insert(text, token)
 	}
 	return nil
 }
