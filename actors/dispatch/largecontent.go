@@ -9,7 +9,7 @@ import (
 )
 
 // Only a worker that transfers content in blocks has a Worker.ChunkBytes above blocks.MaxWhole. A job with a large
-// output therefore has the same requirement as one with a large input.
+// output, or with more shared data than other workers take, therefore has the same requirement as one with a large input.
 
 // largeContent is the least size that needs such a worker.
 const largeContent = blocks.MaxWhole + 1
@@ -22,7 +22,7 @@ func (j *job) hasLargeOutput() bool { return j.terms.largeOutput || j.outgrown }
 
 // largestContent returns the size that the job's workers must be able to transfer.
 func (j *job) largestContent() uint64 {
-	if j.hasLargeOutput() {
+	if j.hasLargeOutput() || j.terms.bytes > blocks.MaxSmallShared {
 		return max(j.input, largeContent)
 	}
 	return j.input
@@ -32,6 +32,7 @@ func (j *job) largestContent() uint64 {
 // and is not offered to other programs.
 func (w Worker) Fits(spec *eventv1.JobSpec) bool {
 	j := job{terms: &terms{termsKey: termsKey{largeOutput: expectsLargeOutput(spec.GetOutput())}}, input: spec.GetInput().GetSize()}
+	_, j.terms.bytes = datasetOf(spec.GetShared())
 	hasMemory := memoryClassFloor(max(w.MemoryBytes, w.ClaimedMemoryBytes)) >= memoryClassCeil(spec.GetMinMemoryBytes())
 	return hasMemory && sizeClassFloor(w.ChunkBytes) >= sizeClassCeil(j.largestContent())
 }
@@ -47,7 +48,7 @@ func (j *job) outputSpec() *eventv1.OutputSpec {
 // contentObstacle describes the workers that cannot transfer the job's content.
 func (j *job) contentObstacle() string {
 	if j.largestContent() > blocks.Threshold {
-		return "unable to transfer so large an input, state or output (a browser tab, an earlier release, or a low --max-chunk)"
+		return "unable to transfer so large an input, state, output or shared data (a browser tab, an earlier release, or a low --max-chunk)"
 	}
 	return "with a chunk size limit below the input's size"
 }

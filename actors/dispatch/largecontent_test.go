@@ -18,6 +18,7 @@ func blockWorker(name string) dispatch.Worker {
 func TestLargeContentWaitsForWorkersWithBlocks(t *testing.T) {
 	for name, edit := range map[string]func(*eventv1.JobSpec){
 		"input":  func(s *eventv1.JobSpec) { s.Input = &eventv1.BlobRef{Size: 500e6} },
+		"shared": func(s *eventv1.JobSpec) { s.Shared = []*eventv1.BlobRef{{Size: 1 << 30}, {Size: 1}} },
 		"output": func(s *eventv1.JobSpec) { s.Output = &eventv1.OutputSpec{MaxBytes: 1e9} },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -25,12 +26,16 @@ func TestLargeContentWaitsForWorkersWithBlocks(t *testing.T) {
 			s := seek("large", 0)
 			edit(s.Spec)
 			m.Seek(s)
-			m.Ready(worker("tab"))
+			tab := worker("tab")
+			tab.SharedData = true
+			m.Ready(tab)
 			expect(t, m, "")
 			if why := strings.Join(m.Explain("large"), "\n"); !strings.Contains(why, "1 unable to transfer so large") {
 				t.Error(why)
 			}
-			m.Ready(blockWorker("native"))
+			native := blockWorker("native")
+			native.SharedData = true
+			m.Ready(native)
 			expect(t, m, "large/0>native")
 		})
 	}

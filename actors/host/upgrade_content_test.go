@@ -2,6 +2,7 @@ package host
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,6 +35,13 @@ func TestLargeContentWaitsForUpgrade(t *testing.T) {
 	for _, cmd := range commands(blocks.MaxWhole) {
 		if err := catalog.Downgrade(cmd, blocks.Rules-1); err != nil {
 			t.Errorf("%v: %v", cmd, err)
+		}
+	}
+	for blobs, size := range map[int]uint64{blocks.MaxSmallSharedBlobs + 1: 1, 2: blocks.MaxSmallShared/2 + 1} {
+		spec := &eventv1.JobSpec{Shared: slices.Repeat([]*eventv1.BlobRef{{Size: size}}, blobs)}
+		cmd := &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec}}}
+		if before, after := catalog.Downgrade(cmd, blocks.Rules-1), catalog.Downgrade(cmd, blocks.Rules); !errors.Is(before, ErrUpgrading) || after != nil {
+			t.Errorf("%d shared blobs of %d bytes: %v before the upgrade, and %v after it", blobs, size, before, after)
 		}
 	}
 	announce := &eventv1.Command{Kind: &eventv1.Command_AnnounceResult{AnnounceResult: &eventv1.AnnounceResult{}}}

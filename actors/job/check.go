@@ -34,8 +34,8 @@ const (
 	MaxMemory     = uint64(1) << 32 // the address space of a 32-bit module
 	MaxOutput     = uint64(1) << 40
 
-	MaxShared      = 64              // number of shared blobs
-	MaxSharedBytes = uint64(1) << 30 // total size of the shared blobs, which are all loaded into the module's memory
+	MaxShared      = 224             // number of shared blobs
+	MaxSharedBytes = uint64(3) << 30 // total size of the shared blobs, which are all loaded into the module's memory
 )
 
 // SpecError describes an invalid field of a job's spec. It wraps [ErrInvalid].

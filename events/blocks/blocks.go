@@ -28,6 +28,9 @@ const (
 	Threshold = 16 << 20
 	// MaxWhole is the largest input or output of a worker that does not support blocks.
 	MaxWhole = 64 << 20
+	// MaxSmallShared and MaxSmallSharedBlobs limit the shared data for the workers and members that do not support blocks.
+	MaxSmallShared      = 1 << 30
+	MaxSmallSharedBlobs = 64
 	// MaxBytes is the size of the largest content. It is the address space of a module.
 	MaxBytes = 4 << 30
 	// Rules is the first rules version whose members of a cluster all support blocks.

@@ -42,7 +42,7 @@ var jobServiceDecl = service{
 		"shardy.event.v1.OutputSpec.shape":          maxParts,
 		"shardy.event.v1.JobSpec.labels":            maxParts,
 		"shardy.event.v1.JobSpec.barred":            maxParts,
-		"shardy.event.v1.JobSpec.shared":            maxParts,
+		"shardy.event.v1.JobSpec.shared":            job.MaxShared,
 		"shardy.event.v1.JobSpec.smaller_modules":   maxParts,
 		"shardy.event.v1.SegmentOf.workers":         maxParts,
 	},

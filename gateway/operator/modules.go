@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors/access"
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
@@ -31,7 +32,7 @@ var moduleServiceDecl = service{
 	},
 	requestBytes: moduleRequestBytes,
 	limits: fieldLimits{
-		"shardy.operator.v1.AdmitModuleRequest.shared": maxParts,
+		"shardy.operator.v1.AdmitModuleRequest.shared": job.MaxShared,
 		"shardy.operator.v1.Program.args":              link.MaxArguments,
 		"shardy.operator.v1.Program.env":               link.MaxArguments,
 		"shardy.operator.v1.Program.data":              link.MaxDataEntries,

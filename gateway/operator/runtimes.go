@@ -14,6 +14,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/access"
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/runtimes"
 	"github.com/shardy-network/orchestrator/actors/segment/longchunk"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
@@ -55,7 +56,7 @@ var runtimeServiceDecl = service{
 	},
 	requestBytes: moduleRequestBytes,
 	limits: fieldLimits{
-		"shardy.operator.v1.ResolveRuntimeRequest.shared": maxParts,
+		"shardy.operator.v1.ResolveRuntimeRequest.shared": job.MaxShared,
 		"shardy.event.v1.Runtime.shared":                  maxParts,
 		"shardy.event.v1.Runtime.provides":                runtimes.MaxProvides,
 	},

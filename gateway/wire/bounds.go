@@ -34,8 +34,7 @@ const (
 	// maxShape is the maximum number of dimensions in a message. The gateway applies the stricter
 	// limit of 8 to results.
 	maxShape = 32
-	// maxShared is the maximum number of shared blobs in a message. A job has a stricter limit of
-	// 64.
+	// maxShared is the maximum number of shared blobs in a message. A job has a stricter limit.
 	maxShared = 256
 	// maxChallengeInput is the maximum size in bytes of the input in a BenchmarkChallenge.
 	maxChallengeInput = 64 << 10

@@ -91,6 +91,7 @@ func (s *agentSet) configure(settings limits.Settings) error {
 	}
 	caches = min(caches, settings.MaxOperators())
 	resized := settings.CacheBytes(caches) != settings.CacheBytes(s.caches) || settings.TaskMiB(caches) != s.settings.TaskMiB(s.caches)
+	resized = resized || settings.MaxContent(caches) != s.settings.MaxContent(s.caches)
 	if settings.AgentSettings != s.settings.AgentSettings || resized {
 		for _, a := range s.serving {
 			a.restart()
@@ -276,9 +277,9 @@ func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (ag
 	cfg.SpareDisk = func() int64 { return limits.SpareDisk(s.template.CacheDir) }
 	cfg.SaveBytes = settings.SaveBytes()
 	cfg.MaxAllocation = settings.TaskMiB(s.caches) * mebibyte
+	cfg.Profile = &eventv1.Profile{DisplayName: settings.DisplayName, MaxChunkBytes: settings.MaxContent(s.caches)}
 	s.mu.Unlock()
 	cfg.Blocks = true
-	cfg.Profile = &eventv1.Profile{DisplayName: settings.DisplayName}
 	proto.Merge(cfg.Profile, s.template.Profile)
 	cfg.Server = o.Servers[0]
 	cfg.Servers = o.Servers[1:]

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 )
 
@@ -20,9 +20,10 @@ const (
 	idleSamples = 10
 )
 
-// sandboxMemory returns the budget of a sandbox in MiB. It holds a task's memory and a copy of the shared data.
+// sandboxMemory returns the budget of a sandbox in MiB. It holds a task's memory and a copy of the shared data. A task
+// with more than the usual shared data counts as a large one; see [Settings.MaxContent].
 func sandboxMemory(task uint64) uint64 {
-	return task + min(task, sandbox.MaxShared/mebibyte) + sharing.EngineMiB
+	return task + min(task, blocks.MaxSmallShared/mebibyte) + sharing.EngineMiB
 }
 
 // MaxOperators returns the number of operators that fit into the memory, each with one sandbox.

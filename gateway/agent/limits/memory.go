@@ -11,6 +11,7 @@ import (
 	"github.com/shirou/gopsutil/v4/mem"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 )
 
@@ -69,4 +70,13 @@ func (s Settings) Budget(operators int) sharing.Budget {
 func (s Settings) TaskMiB(operators int) uint64 {
 	fits := sharing.LargestTask(min(s.Budget(operators).TotalMiB, s.machineMemory))
 	return max(s.Memory, min(fits/memoryStep*memoryStep, link.MaxMemory/mebibyte))
+}
+
+// MaxContent returns the limit in bytes that the worker declares for an input, or 0 for none. A limit also keeps large outputs
+// and large shared data away, which exist twice, if total-memory has no space for that.
+func (s Settings) MaxContent(operators int) uint64 {
+	if s.TotalMemory > 0 && s.Budget(operators).TotalMiB < sharing.TaskMiB(s.TaskMiB(operators)*mebibyte) {
+		return blocks.MaxWhole
+	}
+	return 0
 }

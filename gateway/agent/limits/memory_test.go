@@ -43,3 +43,21 @@ func TestControlGroupLimitsTheMemory(t *testing.T) {
 		t.Errorf("got %d", got)
 	}
 }
+
+func TestLargeContentNeedsSpaceForItsCopy(t *testing.T) {
+	for file, want := range map[string]uint64{
+		`{}`:                                     0,
+		`{"memory": 3000}`:                       0,
+		`{"total-memory": 4500}`:                 0,
+		`{"memory": 1024, "total-memory": 2368}`: 0,
+		`{"memory": 3000, "total-memory": 6400}`: 0,
+		`{"memory": 3000, "total-memory": 4500}`: 64 << 20,
+	} {
+		src := Source{MachineMemory: 64_000, Given: func(string) bool { return false }}
+		src.Flags.Register(pflag.NewFlagSet("", pflag.ContinueOnError))
+		s, _, err := src.parse([]byte(file))
+		if got := s.MaxContent(1); err != nil || got != want {
+			t.Errorf("%s: got %d, %v; want %d", file, got, err, want)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/events/safetext"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/written"
@@ -52,10 +53,11 @@ type AgentSettings struct {
 func (s AgentSettings) SandboxMiB() uint64 { return max(s.Memory, 64) }
 
 // CacheBytes returns the limit of each of n operators' caches. The default holds the shared data of two jobs, which can
-// each be as large as a task's memory.
+// each be as large as a task's memory. For the large tasks, it holds that of two usual jobs or of the largest one.
 func (s Settings) CacheBytes(n int) int64 {
 	if s.CacheSize == 0 {
-		return int64(max(1024, 2*s.Memory, 2*min(s.TaskMiB(1), sandbox.MaxShared/mebibyte))) * mebibyte
+		usual, largest := min(s.TaskMiB(1), blocks.MaxSmallShared/mebibyte), min(s.TaskMiB(1), sandbox.MaxShared/mebibyte)
+		return int64(max(1024, 2*s.Memory, 2*usual, largest)) * mebibyte
 	}
 	return int64(s.CacheSize) * mebibyte / int64(max(n, 1))
 }

@@ -96,7 +96,7 @@ func (e *engine) compile(p *program) (err error) {
 			return fmt.Errorf("%w: %w", ErrCompile, err)
 		}
 	}
-	p.adapted = e.vectors != nil && p.reusable && !p.high && native.IsKnown(p.source)
+	p.adapted = e.vectors != nil && p.reusable && native.IsKnown(p.source)
 	if p.adapted {
 		source = native.Adapt(source)
 	}

@@ -100,7 +100,7 @@ type Task struct {
 
 // MaxShared is the maximum size of shared data, in bytes. The module's memory must be larger than
 // its shared data.
-const MaxShared = 1024 * mebibyte
+const MaxShared = 3072 * mebibyte
 
 // Shared is data that many tasks have in common.
 type Shared struct {

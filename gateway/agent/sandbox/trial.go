@@ -17,6 +17,9 @@ const CanaryFuel = 20_000_000
 // and the module that came last would be blamed.
 const maxSmallTrial = mebibyte
 
+// maxSmallTrialData is the same limit for shared data, which the sandbox's own child would keep until the next trial.
+const maxSmallTrialData = 64 * mebibyte
+
 // Canary is the outcome of a module's trial run.
 type Canary struct {
 	Result  Result        // the same with the compiler and the interpreter
@@ -40,7 +43,7 @@ func (s *Sandbox) Trial(ctx context.Context, original, rewritten, input []byte, 
 func (s *Sandbox) TrialWithShared(
 	ctx context.Context, original, rewritten []byte, shared *Shared, input []byte, fuel uint64,
 ) (Canary, error) {
-	if len(rewritten) <= maxSmallTrial {
+	if len(rewritten) <= maxSmallTrial && (shared == nil || shared.Size <= maxSmallTrialData) {
 		return s.trial(ctx, original, rewritten, shared, input, fuel)
 	}
 	ctx, done, err := s.acquire(ctx)

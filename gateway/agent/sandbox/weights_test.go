@@ -69,3 +69,17 @@ func TestTaskThatWritesToKeptWeightsIsRepeated(t *testing.T) {
 		t.Error("the weights were not protected")
 	}
 }
+
+func TestTrialKeepsNoLargeSharedData(t *testing.T) {
+	soaktest.SkipShort(t)
+	s := open(t, Config{})
+	large := echo
+	large.pages = 2048
+	module := metered(t, large)
+	data := &Shared{Size: maxSmallTrialData + 1, Load: func(context.Context) iter.Seq2[[]byte, error] {
+		return func(yield func([]byte, error) bool) { yield(make([]byte, maxSmallTrialData+1), nil) }
+	}}
+	if _, err := s.TrialWithShared(t.Context(), module, module, data, nil, CanaryFuel); err != nil || s.SharedBytes() > 0 {
+		t.Errorf("the sandbox keeps %d bytes after the error %v", s.SharedBytes(), err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/generation"
 	"github.com/shardy-network/orchestrator/gateway/client/provenance"
@@ -34,9 +35,10 @@ func (f *GenerateRequest) HasPrompts() bool { return f.Input != "" || f.IsGiven(
 
 // Validate refuses flags that are invalid for any model.
 func (f *GenerateRequest) Validate() error {
+	if err := checkJobMemory(&f.Request, f.JobMiB, link.MaxMemory); err != nil {
+		return err
+	}
 	switch {
-	case f.IsGiven("memory") && (f.JobMiB < minJobMemory>>20 || f.JobMiB > maxJobMemory>>20):
-		return submit.Usagef("--memory %d: want %d to %d MiB", f.JobMiB, minJobMemory>>20, maxJobMemory>>20)
 	case f.IsGiven("chunk-rows") && f.ChunkRows < 1:
 		return submit.Usagef("--chunk-rows %d: want a positive number", f.ChunkRows)
 	case f.IsGiven("input") && f.Input == "":

@@ -14,7 +14,7 @@ import (
 )
 
 // togetherFactor limits how far a chunk exceeds the usual fuel in order to have texts that its job computes together.
-// With native kernels, the largest such chunk takes about a minute.
+// With native kernels, the largest such chunk takes less than a minute; docs/figures.md has one that is nearly as large.
 const togetherFactor = 128
 
 // canaryRequest is the input on which the orchestrator tries the program. Any prompt of the user's could take minutes.

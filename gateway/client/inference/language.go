@@ -8,12 +8,16 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/generation"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
 // minCachePositions is the shortest text for which a job's cache is sized. Runs with short texts thus share one plan.
 const minCachePositions = 256
+
+// maxLanguageFile is far above what a job can hold, so that a large model is refused with its needs instead of its size.
+const maxLanguageFile = 64 << 30
 
 // largestRow is the most input and output of a chunk, for which a job has memory beside its weights and its cache.
 var largestRow = cost{in: generation.MaxInputBytes, out: generation.MaxOutputBytes}
@@ -41,7 +45,7 @@ type LanguageDescription struct {
 // default. The caller must close the result.
 func OpenLanguageModel(ws *submit.Workspace, file string, jobMiB uint64) (*LanguageModel, error) {
 	files := new(MappedFiles)
-	data, err := readModel(ws, files, file)
+	data, err := readModel(ws, files, file, maxLanguageFile)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +85,7 @@ func (m *LanguageModel) planWithoutCache() error {
 	const rounding = 1 << 20 // The cache and the program's memory are rounded up by less than this.
 	m.baseMemory = s.jobMemory(largestRow) + rounding
 	if needs := m.Describe().MemoryBytes; needs > m.network.jobMemory {
-		return &memoryError{needs: needs, has: m.network.jobMemory}
+		return &memoryError{needs: needs, has: m.network.jobMemory, limit: link.MaxMemory}
 	}
 	return nil
 }
@@ -100,7 +104,7 @@ func (m *LanguageModel) plan(cacheBytes int64) error {
 
 func (m *LanguageModel) limits() generation.Limits {
 	jobMemory := m.network.jobMemory
-	return generation.Limits{CacheBytes: int64(jobMemory - m.baseMemory), JobBytes: int64(jobMemory), MaxJobBytes: maxJobMemory, Fuel: defaultCapacity.job.fuel}
+	return generation.Limits{CacheBytes: int64(jobMemory - m.baseMemory), JobBytes: int64(jobMemory), MaxJobBytes: link.MaxMemory, Fuel: defaultCapacity.job.fuel}
 }
 
 // planFor plans the model with a cache for as many of the rows' texts as a job can compute together. The cache is part of

@@ -102,7 +102,7 @@ func (r *Runner) task(ctx context.Context, p *plan.Plan, samples []byte) (task s
 	}
 	rounded := func(n int64) int64 { return max(minMemory, int64(1)<<bits.Len64(uint64(n))) }
 	key := programKey{memory: p.MemoryBytes, data: rounded(2 * data), shared: p.Size()}
-	if size := int(p.Size()); size > maxInline {
+	if size := int(p.Size()); size > maxInline || p.MemoryBytes > DefaultJobMemory { // A large memory must not be rounded up.
 		task.Shared = r.sharedData(p)
 	} else {
 		key = programKey{memory: rounded(p.MemoryBytes + p.Size() + data)}
@@ -137,7 +137,7 @@ func (r *Runner) sharedData(p *plan.Plan) *sandbox.Shared {
 // load returns the name of a loaded program.
 func (r *Runner) load(ctx context.Context, key programKey) (name [32]byte, err error) {
 	if r.box == nil {
-		r.box, err = sandbox.New(sandbox.Config{MaxPayload: maxPayload, MaxModuleMemory: 2 << 30, CacheDir: r.CacheDir})
+		r.box, err = sandbox.New(sandbox.Config{MaxPayload: maxPayload, MaxModuleMemory: link.MaxMemory, CacheDir: r.CacheDir})
 		if err != nil {
 			return name, err
 		}
@@ -147,7 +147,7 @@ func (r *Runner) load(ctx context.Context, key programKey) (name [32]byte, err e
 		return name, nil
 	}
 	program, memory := interpreter.Interpreter(key.memory)
-	settings := link.Settings{Memory: min(memory+uint64(key.data), maxJobMemory)}
+	settings := link.Settings{Memory: min(memory+uint64(key.data), link.MaxMemory)}
 	if key.shared > 0 {
 		program, _ = interpreter.Shared(key.memory)
 		settings.Files = []link.File{{Name: interpreter.File, Shared: uint32(key.shared)}}

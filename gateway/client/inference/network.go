@@ -58,7 +58,7 @@ type NetworkOptions struct {
 // be described; an invalid file is.
 func OpenNetwork(ws *submit.Workspace, file string, o NetworkOptions) (*Network, error) {
 	files := new(MappedFiles)
-	data, err := readModel(ws, files, file)
+	data, err := readModel(ws, files, file, onnx.MaxBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -76,13 +76,13 @@ func OpenNetwork(ws *submit.Workspace, file string, o NetworkOptions) (*Network,
 }
 
 // readModel returns the contents of a model file, which it adds to files.
-func readModel(ws *submit.Workspace, files *MappedFiles, file string) ([]byte, error) {
+func readModel(ws *submit.Workspace, files *MappedFiles, file string, limit int64) ([]byte, error) {
 	info, err := os.Stat(file)
 	if file == "-" || err != nil || !info.Mode().IsRegular() {
-		return ws.ReadInputWith(files.Spool, file, onnx.MaxBytes)
+		return ws.ReadInputWith(files.Spool, file, limit)
 	}
-	if info.Size() > onnx.MaxBytes {
-		return nil, submit.Usagef("%s exceeds the size limit of %s", file, submit.FormatBytes(onnx.MaxBytes))
+	if info.Size() > limit {
+		return nil, submit.Usagef("%s exceeds the size limit of %s", file, submit.FormatBytes(uint64(limit)))
 	}
 	if err := ws.DeclareInput(file); err != nil {
 		return nil, err

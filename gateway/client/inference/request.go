@@ -36,13 +36,22 @@ type Request struct {
 	Connect func() (*submit.Remote, error)
 }
 
+// checkJobMemory checks the value of --memory against a limit in bytes.
+func checkJobMemory(f *submit.Request, jobMiB, limit uint64) error {
+	if f.IsGiven("memory") && (jobMiB < minJobMemory>>20 || jobMiB > limit>>20) {
+		return submit.Usagef("--memory %d: want %d to %d MiB", jobMiB, minJobMemory>>20, limit>>20)
+	}
+	return nil
+}
+
 // Validate refuses flags that are invalid for any network.
 func (f *Request) Validate() error {
+	if err := checkJobMemory(&f.Request, f.JobMiB, maxJobMemory); err != nil {
+		return err
+	}
 	switch {
 	case f.Stages < 0 || f.Stages > maxStages:
 		return submit.Usagef("--stages %d: want 1 to %d", f.Stages, maxStages)
-	case f.IsGiven("memory") && (f.JobMiB < minJobMemory>>20 || f.JobMiB > maxJobMemory>>20):
-		return submit.Usagef("--memory %d: want %d to %d MiB", f.JobMiB, minJobMemory>>20, maxJobMemory>>20)
 	case f.IsGiven("memory") && f.GPU:
 		return submit.Usagef("--card cannot be combined with --memory: a kernel's memory follows from the network")
 	case f.IsGiven("chunk-samples") && f.ChunkSamples < 1:

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
@@ -22,7 +21,8 @@ const (
 
 	DefaultJobMemory = 512 << 20 // a worker's default memory limit; larger networks are split into stages
 	minJobMemory     = 16 << 20  // the lowest --memory
-	maxJobMemory     = 2 << 30   // the highest, beyond which the interpreter has no native kernels
+	maxJobMemory     = 2 << 30   // the highest for a network, which is the limit of its plan
+	maxStageWeights  = 1 << 30   // in bytes; the workers of all releases take that much
 	defaultMaxOutput = 16 << 20  // a job's output limit in bytes, unless --max-output raises it
 	minWorkerMemory  = 64 << 20  // every worker has this much
 	workerMaxOutput  = 64 << 20  // the highest --max-output that a worker accepts by default
@@ -78,6 +78,7 @@ func (n *Network) planOptions() plan.Options {
 type memoryError struct {
 	needs, has uint64 // in bytes; needs is the least of all usable splits, or 0 if there is none
 	stages     int    // the value of --stages
+	limit      uint64 // the highest --memory, in bytes
 	wideCuts   bool   // a split that fits passes too much data between its stages
 }
 
@@ -85,7 +86,7 @@ func (e *memoryError) Error() string {
 	text := fmt.Sprintf("the weights and one sample need %s of memory, but a job has only %s",
 		submit.FormatBytes(e.needs), submit.FormatBytes(e.has))
 	if e.needs == 0 {
-		text = fmt.Sprintf("a stage would have more than %s of weights", submit.FormatBytes(job.MaxSharedBytes))
+		text = fmt.Sprintf("a stage would have more than %s of weights", submit.FormatBytes(maxStageWeights))
 	}
 	if e.wideCuts {
 		text += fmt.Sprintf(", and smaller stages would pass more than %s per sample to each other",
@@ -95,9 +96,9 @@ func (e *memoryError) Error() string {
 	if e.stages > 0 {
 		remedies = append(remedies, "omit --stages")
 	}
-	if e.needs > 0 && e.needs <= maxJobMemory {
+	if e.needs > 0 && e.needs <= e.limit {
 		remedies = append(remedies, fmt.Sprintf("set --memory %d if the orchestrator and the workers allow that much",
-			ceilPowerOfTwo(e.needs)>>20))
+			min(ceilPowerOfTwo(e.needs), e.limit)>>20))
 	}
 	return text + ": " + cmp.Or(strings.Join(remedies, ", or "), "use a smaller network or smaller samples")
 }
@@ -117,7 +118,7 @@ func (n *Network) stageCounts() (counts []int) {
 
 // chooseStages returns the fewest stages that stay within the limits of a job.
 func (n *Network) chooseStages() ([]stage, error) {
-	refusal := &memoryError{has: n.jobMemory, stages: n.requestedStages}
+	refusal := &memoryError{has: n.jobMemory, limit: maxJobMemory, stages: n.requestedStages}
 	var splitErr error
 	canSplit := false
 	for _, count := range n.stageCounts() {
@@ -129,7 +130,7 @@ func (n *Network) chooseStages() ([]stage, error) {
 		canSplit = true
 		memory, weights, passed := largestNeeds(stages)
 		switch {
-		case weights > job.MaxSharedBytes:
+		case weights > maxStageWeights:
 		case passed > submit.MaxInput && n.requestedStages == 0: // Otherwise sizeObstacles reports it.
 			refusal.wideCuts = refusal.wideCuts || memory <= n.jobMemory
 		case memory <= n.jobMemory:

@@ -22,6 +22,8 @@ const (
 	maxRows        = 64 // the positions of a prompt that are computed together
 	innerStepWords = 12 // the space for the steps that the interpreter writes
 	blockWords     = 18 // of 32 quantised activations
+
+	maxDecoderBytes = 3584 << 20 // the memory of the largest job
 )
 
 // A Decoder is a language model that has been checked. Its plans refer to the data of its file.
@@ -229,8 +231,8 @@ func (d *Decoder) Plan(cacheBytes int64) (*Plan, error) {
 	}
 	args = slices.Concat(args, words(at, d.positionWords()), d.layers)
 	total := at + align(int((cacheBytes+3)/4)) + slack
-	if int64(total)*4 > math.MaxInt32 {
-		return nil, &Error{Detail: fmt.Sprintf("the model needs %d MiB of memory, but the limit is 2 GiB", total>>18)}
+	if int64(total)*4 > maxDecoderBytes {
+		return nil, &Error{Detail: fmt.Sprintf("the model needs %d MiB of memory, but a job has at most 3.5 GiB", total>>18)}
 	}
 
 	p := &Plan{Steps: 1, MemoryBytes: int64(total) * 4}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
@@ -93,6 +94,9 @@ func generate(ctx context.Context, a *core.App, file string, f *inference.Genera
 	if f.HasPrompts() && a.JSON && f.ToStdout() {
 		return core.Usagef("--json requires an output file: use --output FILE")
 	}
+	if !f.HasPrompts() && !f.IsGiven("memory") { // The description says how much the model needs.
+		f.JobMiB = link.MaxMemory >> 20
+	}
 	m, err := inference.OpenLanguageModel(a.Workspace(), file, f.JobMiB)
 	if err != nil {
 		return err
@@ -167,10 +171,7 @@ func addGenerateFlags(f *inference.GenerateRequest, c *cobra.Command) {
 	workcmd.AddProvenanceFlag(&f.Request, c)
 	cmdline.GroupFlags(c, "Resource", "memory", "chunk-rows")
 	cmdline.GroupFlags(c, "Submission", "max-failures", "name")
-	fuel := fl.Lookup("fuel")
-	// pflag leaves a default of "0" out of the help.
-	fuel.Usage = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the model and the prompts)"
-	fuel.DefValue = "0"
+	describeFuel(fl, "the model and the prompts")
 	f.Given = fl.Changed
 }
 

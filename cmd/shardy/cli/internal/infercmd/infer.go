@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
@@ -151,9 +152,13 @@ func addFlags(f *inference.Request, c *cobra.Command) {
 	workcmd.AddPipelineFlags(&f.Options, c, "worker-pool")
 	workcmd.AddProvenanceFlag(&f.Request, c)
 	cmdline.GroupFlags(c, "Submission", "max-failures", "name")
-	fuel := fl.Lookup("fuel")
-	// pflag leaves a default of "0" out of the help.
-	fuel.Usage = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the network)"
-	fuel.DefValue = "0"
+	describeFuel(fl, "the network")
 	f.Given = fl.Changed
+}
+
+// describeFuel replaces the help of --fuel, whose default is calculated from the source.
+func describeFuel(fl *pflag.FlagSet, source string) {
+	fuel := fl.Lookup("fuel")
+	fuel.Usage = "maximum fuel per chunk; one unit is about one instruction (default: calculated from " + source + ")"
+	fuel.DefValue = "0" // pflag leaves this default out of the help.
 }

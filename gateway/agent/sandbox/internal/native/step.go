@@ -29,7 +29,7 @@ const (
 	slack       = 16 // words at the end that no range may include
 
 	// tooLarge exceeds every number of words in a memory. Sizes saturate at it.
-	tooLarge = 1 << 29
+	tooLarge = 1 << 30
 )
 
 // Weights returns the addresses of the whole 64 KiB pages that a shared plan fills with weights. start is not less than

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf/gguftest"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var smallShape = gguftest.Shape{Type: gguf.Q40, Width: 64, Hidden: 96, Vocabulary: 300}
@@ -184,4 +185,28 @@ func expectedShares(scores []result, r request) map[int32]float64 {
 		shares[token] /= kept
 	}
 	return shares
+}
+
+// Each text has a cache for a long answer, which a stop string soon ends. The last ones thus lie beyond 2 GiB, and are hardly used.
+func TestTextsAtHighAddressesHaveTheSameResults(t *testing.T) {
+	soaktest.SkipShort(t)
+	m := open(t, gguftest.Model(smallShape).Bytes())
+	const memory = 3 << 30
+	positions := int(memory / plan.MaxTexts / (m.CacheBytes(1024) / 1024))
+	var requests []request
+	for i := range int32(plan.MaxTexts) {
+		requests = append(requests, request{
+			Tokens: []int32{1, 10 + i, 7}, MaxTokens: 200, Temperature: 5, TopP: 1, Seed: uint64(i), LogProbs: true, Stop: []string{"a", "b", " "},
+		})
+	}
+	want := m.run(plan.MaxTexts, requests...)
+	for i := range requests {
+		if want[i].Finish == interpreter.FinishLength {
+			t.Fatalf("text %d does not end early", i)
+		}
+		requests[i].MaxTokens = positions
+	}
+	if difference := cmp.Diff(want, m.run(plan.MaxTexts, requests...)); difference != "" {
+		t.Error(difference)
+	}
 }
