@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
@@ -23,6 +24,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/gateway/agent/limits"
 	"github.com/shardy-network/orchestrator/gateway/apischema"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
@@ -58,7 +60,7 @@ type serveFlags struct {
 	api                             operator.Config // only the limits are set
 	diskReserveMiB                  int
 	transferMiB, transferFilesMiB   int
-	moduleMiB                       uint64
+	moduleMiB, sharedMiB            uint64
 	logURL, logAddressFile          string
 	logServer                       logserver.Flags
 	tracesEndpoint                  string
@@ -143,6 +145,9 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.Uint64Var(&f.moduleMiB, "module-memory", 0,
 		"maximum memory that a program may use, in MiB, at most 3584; the referee's checks of programs above 512 MiB share this much "+
 			"(default: half of this machine's memory, and at least 512)")
+	flags.Uint64Var(&f.sharedMiB, "max-shared", 0,
+		"maximum shared data of a job, such as a model's weights, in MiB, at most 3072; a trial and a check each hold it twice "+
+			"(default: a fifth of this machine's memory, and at least 1024)")
 	daemon.ConfinementFlag(flags, &f.requireConfinement)
 	flags.IntVar(&f.api.MaxStreams, "max-streams", 1024,
 		"maximum number of concurrent streams (watches, downloads and tails)")
@@ -182,7 +187,7 @@ func groupServeFlags(cmd *cobra.Command) {
 		"leaderboard", "release-dir")
 	cmdline.GroupFlags(cmd, "Worker", "browser-workers", "require-invitation", "worker-origin", "max-connections",
 		"handshakes-per-ip", "ping-interval", "drop-grace", "transfer-memory", "transfer-files")
-	cmdline.GroupFlags(cmd, "Module and Referee", "referee", "module-memory", "require-confinement")
+	cmdline.GroupFlags(cmd, "Module and Referee", "referee", "module-memory", "max-shared", "require-confinement")
 	cmdline.GroupFlags(cmd, "API Limit", "request-rate", "request-burst", "max-requests", "max-request-bytes",
 		"max-streams", "max-streams-per-token", "visitor-rate")
 	cmdline.GroupFlags(cmd, "Diagnostic", "log-format", "log-level", "traces-endpoint", "traces-ratio")
@@ -244,6 +249,11 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 	if f.moduleMiB < 64 || f.moduleMiB > link.MaxMemory/mebibyte {
 		return cfg, cli.Usage(fmt.Errorf("--module-memory %d: must be 64 to %d MiB", f.moduleMiB, link.MaxMemory/mebibyte))
 	}
+	const mostSharedMiB = job.MaxSharedBytes / mebibyte
+	f.sharedMiB = cmp.Or(f.sharedMiB, min(max(limits.MachineMemory()/5, blocks.MaxSmallShared/mebibyte), mostSharedMiB))
+	if f.sharedMiB > mostSharedMiB {
+		return cfg, cli.Usage(fmt.Errorf("--max-shared %d: must be at most %d MiB", f.sharedMiB, mostSharedMiB))
+	}
 	reserve, err := diskReserve(f.diskReserveMiB)
 	if err != nil {
 		return cfg, err
@@ -296,6 +306,7 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 	}
 	cfg.API = f.api
 	cfg.API.MaxModuleMemory = f.moduleMiB * mebibyte
+	cfg.API.MaxSharedBytes = f.sharedMiB * mebibyte
 	cfg.Sandbox.RequireConfinement = f.requireConfinement
 	cfg.Traces.Ratio = f.tracesRatio
 	if f.tracesEndpoint != "" {

@@ -31,6 +31,8 @@ type contentStore struct {
 	deleter *deleter.Deleter // may be nil
 	owners  *ownership.Registry
 
+	maxShared uint64 // see Config.MaxSharedBytes
+
 	validKeys *lru.Cache[[32]byte, uint64] // sizes of valid verification keys, by hash
 }
 
@@ -39,6 +41,7 @@ func newContentStore(c *components) *contentStore {
 		blobs:     c.deps.Blobs,
 		deleter:   c.deps.Deleter,
 		owners:    c.owners,
+		maxShared: c.cfg.MaxSharedBytes,
 		validKeys: newLRU[[32]byte, uint64](maxValidKeys),
 	}
 }
@@ -204,12 +207,15 @@ func (cs *contentStore) generation() uint64 {
 	return cs.deleter.Generation()
 }
 
-// checkShared checks that the tenant's shared data is in the store. checkSpec has already checked its number and size.
+// checkShared checks that the tenant's shared data is in the store, and that trials and the referee have memory for it.
 func (cs *contentStore) checkShared(ctx context.Context, tenant string, shared []*eventv1.BlobRef) error {
 	for _, b := range shared {
 		if err := cs.checkContent(ctx, tenant, "shared", b, job.MaxSharedBytes); err != nil {
 			return err
 		}
+	}
+	if size := totalSize(shared); size > cs.maxShared {
+		return invalidField("shared", fmt.Sprintf("must have at most %d bytes in total here, got %d; see serve --max-shared", cs.maxShared, size))
 	}
 	return nil
 }
@@ -227,13 +233,7 @@ func (cs *contentStore) mayReadModule(ctx context.Context, c *caller, sum [32]by
 
 // checkTrialData refuses shared data for a trial that is too large, or that the caller has not uploaded.
 func (cs *contentStore) checkTrialData(ctx context.Context, shared []*eventv1.BlobRef) error {
-	if err := cs.checkShared(ctx, callerOf(ctx).owner, shared); err != nil {
-		return err
-	}
-	if size := totalSize(shared); size > job.MaxSharedBytes {
-		return invalidField("shared", fmt.Sprintf("must have at most %d bytes in total, got %d", job.MaxSharedBytes, size))
-	}
-	return nil
+	return cs.checkShared(ctx, callerOf(ctx).owner, shared)
 }
 
 // readParts yields the contents of blobs in order, in parts.

@@ -12,7 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/events/blocks"
 )
 
 // ErrConfig is wrapped by all errors that report an invalid configuration.
@@ -76,6 +78,7 @@ type Config struct {
 	Heartbeat       time.Duration
 	Trials          int             // Concurrent module validations. Default 2.
 	MaxModuleMemory uint64          // Memory that a module may need, in bytes. Default 512 MiB, at most 3.5 GiB.
+	MaxSharedBytes  uint64          // Shared data of one job, in bytes. Default 1 GiB, at most 3 GiB.
 	Visitors        AnonymousLimits // Limits for LedgerService, which needs no token.
 }
 
@@ -99,6 +102,7 @@ func (c Config) withDefaults() Config {
 	orDefault(&c.Heartbeat, 15*time.Second)
 	orDefault(&c.Trials, 2)
 	orDefault(&c.MaxModuleMemory, 512<<20)
+	orDefault(&c.MaxSharedBytes, blocks.MaxSmallShared)
 	c.Visitors = c.Visitors.withDefaults()
 	return c
 }
@@ -118,6 +122,7 @@ func (c Config) Validate() error {
 		"write timeout":         c.WriteTimeout < 0,
 		"heartbeat":             c.Heartbeat < 0,
 		"trials":                c.Trials < 1,
+		"shared data":           c.MaxSharedBytes > job.MaxSharedBytes,
 		"module memory":         c.MaxModuleMemory < 64<<20 || c.MaxModuleMemory > link.MaxMemory,
 	} {
 		if bad {

@@ -1,6 +1,7 @@
 package workercmd
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -277,10 +278,14 @@ func (s *agentSet) assign(o *operators.Operator, restart context.CancelFunc) (ag
 	cfg.SpareDisk = func() int64 { return limits.SpareDisk(s.template.CacheDir) }
 	cfg.SaveBytes = settings.SaveBytes()
 	cfg.MaxAllocation = settings.TaskMiB(s.caches) * mebibyte
-	cfg.Profile = &eventv1.Profile{DisplayName: settings.DisplayName, MaxChunkBytes: settings.MaxContent(s.caches)}
+	cfg.Profile = &eventv1.Profile{DisplayName: settings.DisplayName}
+	maxContent := settings.MaxContent(s.caches)
 	s.mu.Unlock()
 	cfg.Blocks = true
 	proto.Merge(cfg.Profile, s.template.Profile)
+	if maxContent > 0 {
+		cfg.Profile.MaxChunkBytes = min(cmp.Or(cfg.Profile.MaxChunkBytes, maxContent), maxContent)
+	}
 	cfg.Server = o.Servers[0]
 	cfg.Servers = o.Servers[1:]
 	cfg.Invitation = o.Invitation

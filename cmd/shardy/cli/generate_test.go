@@ -3,6 +3,7 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -134,4 +135,38 @@ func TestGenerateIsVerifiedWithItsFailedRows(t *testing.T) {
 	r.tampered(core.ExitFailed, "", func(s *provenance.Statement) {
 		s.Command[slices.Index(s.Command, "{text}?")] = "{text}!"
 	})
+}
+
+// At this temperature, every token is about equally likely.
+func TestGenerateStopsAtAndAcrossAControlToken(t *testing.T) {
+	soaktest.SkipShort(t)
+	s := newScript(t)
+	s.write("m.gguf", gguftest.Model(gguftest.Shape{Type: gguf.Q80, Layers: 1, Width: 64, Hidden: 64, Vocabulary: 1000}).Bytes())
+	generate := func(seed int, stops ...string) []string {
+		stop, _ := json.Marshal(stops) // Strings can always be encoded.
+		s.in = fmt.Appendf(nil, `{"custom_id":"a","url":"/v1/completions","body":{"prompt":"a","max_tokens":1000,"temperature":100,`+
+			`"logprobs":0,"seed":%d,"stop":%s}}`, seed, stop)
+		s.check("generate m.gguf --local --input - --input-format jsonl", core.ExitOK, "")
+		var tokens []string
+		_, list, _ := strings.Cut(s.out, `"tokens":`)
+		if err := json.NewDecoder(strings.NewReader(list)).Decode(&tokens); err != nil {
+			t.Fatal(err)
+		}
+		return tokens
+	}
+	isWord := regexp.MustCompile(`^ ?[a-z]{2}$`).MatchString
+	for seed := range 30 {
+		all := generate(seed)
+		at := slices.Index(all, "<s>")
+		if at < 1 || at+1 == len(all) || !isWord(all[at-1]) || !isWord(all[at+1]) {
+			continue
+		}
+		for stop, want := range map[string]int{"<s>": at + 1, all[at-1] + "<s>" + all[at+1]: at + 2, all[at-1] + all[at+1]: at + 2} {
+			if got := generate(seed, stop); !slices.Equal(got, all[:want]) {
+				t.Errorf("the stop string %q gives %d tokens, want %d", stop, len(got), want)
+			}
+		}
+		return
+	}
+	t.Fatal("no sample has a control token between two words")
 }

@@ -32,7 +32,7 @@ func decoderTask(t *testing.T, shape gguftest.Shape, requests []interpreter.Requ
 	if _, err := p.ReadAt(input, 0); err != nil {
 		t.Fatal(err)
 	}
-	program, needs := interpreter.Interpreter(memory)
+	program, needs := p.Kind.Interpreter(memory)
 	program, err = link.Bind(program, link.Settings{Memory: needs + memory})
 	if err != nil {
 		t.Fatal(err)

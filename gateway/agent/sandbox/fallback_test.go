@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/native"
@@ -35,9 +36,9 @@ func TestFallbackIsLoggedOnceForAllSandboxes(t *testing.T) {
 
 func TestEngineReportsNaNs(t *testing.T) {
 	soaktest.SkipShort(t)
-	c := newComparison(t)
-	const softmax, nan = 5, 0x7fc00000
-	plan := testPlan(softmax, 1, rand.New(rand.NewPCG(1, 1)), func(int, []int) {})
+	c := newComparison(t, interpreter.Networks)
+	const nan = 0x7fc00000
+	plan := testPlan(softmaxCode, 1, rand.New(rand.NewPCG(1, 1)), func(int, []int) {})
 	for i := planWorkAt; i < len(plan); i++ {
 		plan[i] = nan
 	}

@@ -14,8 +14,11 @@ const (
 	planWords   = planWorkAt + planRegions*regionWords + 16
 )
 
-// projectCode is the step of a language model's products.
-const projectCode = 14
+// These are the steps of the program for language models.
+const (
+	softmaxCode = 5
+	projectCode = 14
+)
 
 // stepCodes are the codes of the steps that have a native form.
 var stepCodes = []int{1, 2, 3, 4, 5, 6, 7, 11, 12, 13, projectCode}

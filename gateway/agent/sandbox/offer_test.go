@@ -19,7 +19,13 @@ func networkModule(t testing.TB) []byte {
 }
 
 func networkModuleFor(t testing.TB, plan []byte) []byte {
-	program, memory, err := interpreter.Program(plan, 4*planWords)
+	return moduleOf(t, interpreter.Networks, plan)
+}
+
+var interpreterKinds = []interpreter.Kind{interpreter.Networks, interpreter.Decoders}
+
+func moduleOf(t testing.TB, kind interpreter.Kind, plan []byte) []byte {
+	program, memory, err := kind.Program(plan, 4*planWords)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,14 +42,16 @@ func networkModuleFor(t testing.TB, plan []byte) []byte {
 }
 
 func TestOnlyTheInterpreterIsAdapted(t *testing.T) {
-	_, parts := separate([32]byte{}, networkModule(t))
-	code, _ := parts.Code()
-	if !native.IsKnown(code) {
-		t.Fatalf("the interpreter has changed: set knownCode to %s, and run FuzzNativeSteps", native.CodeHash(code))
-	}
-	code[len(code)/2]++
-	if native.IsKnown(code) {
-		t.Error("other code was adapted")
+	for _, kind := range interpreterKinds {
+		_, parts := separate([32]byte{}, moduleOf(t, kind, make([]byte, interpreter.MaxInside+1)))
+		code, _ := parts.Code()
+		if !native.IsKnown(code) {
+			t.Fatalf("the interpreter of kind %d has changed: set its hash in adapt.go to %s, and run FuzzNativeSteps", kind, native.CodeHash(code))
+		}
+		code[len(code)/2]++
+		if native.IsKnown(code) {
+			t.Error("other code was adapted")
+		}
 	}
 }
 
@@ -53,11 +61,11 @@ type comparison struct {
 	engines []*engine
 }
 
-func newComparison(t testing.TB) *comparison {
+func newComparison(t testing.TB, kind interpreter.Kind) *comparison {
 	if vectorLevel() == 0 {
 		t.Skip("this CPU has no wide vectors")
 	}
-	module := networkModule(t)
+	module := moduleOf(t, kind, make([]byte, interpreter.MaxInside+1))
 	c := &comparison{name: wasm.Name(module)}
 	for level := range vectorLevel() + 1 {
 		e, err := newEngine(childConfig{engine: testEngine, maxPages: 1024, vectorLevel: level})
@@ -145,29 +153,33 @@ func (c *comparison) try(t *testing.T, seed uint64, mode, argument uint8, value 
 
 func TestNativeStepsEqualTheModule(t *testing.T) {
 	soaktest.SkipShort(t)
-	c := newComparison(t)
 	rounds := soaktest.Size(0, 20, 60)
-	runner := c.engines[1].modules[c.name].steps
-	for i, code := range stepCodes {
-		runner.Replaced = 0
-		for round := range rounds {
-			c.try(t, uint64(round*len(stepCodes)+i), 0, 0, 0)
-		}
-		if runner.Replaced < rounds/4 {
-			t.Errorf("only %d steps of code %d were replaced in %d plans", runner.Replaced, code, rounds)
+	for _, kind := range interpreterKinds {
+		c := newComparison(t, kind)
+		runner := c.engines[1].modules[c.name].steps
+		for i, code := range stepCodes {
+			runner.Replaced = 0
+			for round := range rounds {
+				c.try(t, uint64(round*len(stepCodes)+i), 0, 0, 0)
+			}
+			hasStep := code == softmaxCode || (code == projectCode) == (kind == interpreter.Decoders)
+			if hasStep && runner.Replaced < rounds/4 || !hasStep && runner.Replaced > 0 {
+				t.Errorf("%d steps of code %d were replaced in %d plans of kind %d", runner.Replaced, code, rounds, kind)
+			}
 		}
 	}
 }
 
 func FuzzNativeSteps(f *testing.F) {
 	soaktest.SkipShort(f)
-	c := newComparison(f)
+	networks, decoders := newComparison(f, interpreter.Networks), newComparison(f, interpreter.Decoders)
 	values := []uint32{0, 1, 12, planWorkAt - 1, planWords - 17, 1 << 16, 1 << 29, 1 << 30, 1 << 31, 1<<32 - 1, 0x7fc00001}
 	random := rand.New(rand.NewPCG(1, 2))
 	for seed := range soaktest.Size[uint64](0, 30, 100) {
 		f.Add(seed, uint8(1+random.IntN(5)), uint8(random.Uint32()), values[random.IntN(len(values))])
 	}
 	f.Fuzz(func(t *testing.T, seed uint64, mode, argument uint8, value uint32) {
-		c.try(t, seed, mode%6, argument, value)
+		networks.try(t, seed, mode%6, argument, value)
+		decoders.try(t, seed, mode%6, argument, value)
 	})
 }

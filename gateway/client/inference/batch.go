@@ -133,7 +133,7 @@ func (n *Network) program(s stage) (program []byte, shared submit.Chunks, err er
 	if !s.isShared() {
 		encoded, err := n.readPlan(s, 0, interpreter.MaxInside)
 		if err == nil {
-			program, _, err = interpreter.Program(encoded, s.plan.MemoryBytes)
+			program, _, err = s.plan.Kind.Program(encoded, s.plan.MemoryBytes)
 		}
 		return program, shared, err
 	}
@@ -144,7 +144,7 @@ func (n *Network) program(s stage) (program []byte, shared submit.Chunks, err er
 		runtime.GC() // The copies of earlier parts would otherwise double the heap.
 		return n.readPlan(s, int64(i)*submit.PartBytes, submit.PartBytes)
 	}
-	program, _ = interpreter.Shared(s.plan.MemoryBytes)
+	program, _ = s.plan.Kind.Shared(s.plan.MemoryBytes)
 	return program, shared, nil
 }
 

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/generation"
@@ -96,7 +95,7 @@ func (m *LanguageModel) plan(cacheBytes int64) error {
 		if err != nil {
 			return err
 		}
-		_, memory := interpreter.Shared(p.MemoryBytes)
+		_, memory := p.Kind.Shared(p.MemoryBytes)
 		m.network.stages = []stage{{plan: p, memory: memory}}
 		return nil
 	})

@@ -41,8 +41,9 @@ type Runner struct {
 	evaluated map[[32]byte][]byte     // outputs of Evaluate, by the hash of the plan
 }
 
-// A programKey has the sizes in bytes for which a program is made.
+// A programKey has the kind of a program, and the sizes in bytes for which it is made.
 type programKey struct {
+	kind   interpreter.Kind
 	memory int64 // for the plan and its working memory
 	data   int64 // for the input and output
 	shared int64 // of the plan if it is shared data, or 0 if it precedes the samples
@@ -113,6 +114,7 @@ func (r *Runner) task(ctx context.Context, p *plan.Plan, samples []byte) (task s
 			return task, err
 		}
 	}
+	key.kind = p.Kind
 	task.Module, err = r.load(ctx, key)
 	return task, err
 }
@@ -146,10 +148,10 @@ func (r *Runner) load(ctx context.Context, key programKey) (name [32]byte, err e
 	if name, ok := r.programs[key]; ok {
 		return name, nil
 	}
-	program, memory := interpreter.Interpreter(key.memory)
+	program, memory := key.kind.Interpreter(key.memory)
 	settings := link.Settings{Memory: min(memory+uint64(key.data), link.MaxMemory)}
 	if key.shared > 0 {
-		program, _ = interpreter.Shared(key.memory)
+		program, _ = key.kind.Shared(key.memory)
 		settings.Files = []link.File{{Name: interpreter.File, Shared: uint32(key.shared)}}
 	}
 	if program, err = link.Bind(program, settings); err != nil {

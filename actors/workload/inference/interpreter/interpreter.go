@@ -13,8 +13,29 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 )
 
-//go:embed kernel.wasm
-var program []byte
+var (
+	//go:embed kernel.wasm
+	networkProgram []byte
+	//go:embed decoder.wasm
+	decoderProgram []byte
+)
+
+// A Kind selects one of the programs that are built from c/kernel.c. They are separate because that for networks must keep its
+// code: released workers have native kernels only for it, and verified results and provenance files name its modules.
+type Kind int
+
+// These are the kinds. The functions of this package use Networks.
+const (
+	Networks Kind = iota
+	Decoders      // language models
+)
+
+func (k Kind) program() []byte {
+	if k == Decoders {
+		return decoderProgram
+	}
+	return networkProgram
+}
 
 const (
 	planAt    = 4 << 20 // address of the plan; PLAN in c/memory.h
@@ -39,25 +60,40 @@ func (e *TooLarge) Error() string {
 // addition to its chunk, its output and its data file. The needs argument is the plan's own
 // requirement, plan.Plan.MemoryBytes.
 func Program(plan []byte, needs int64) (module []byte, memory uint64, err error) {
+	return Networks.Program(plan, needs)
+}
+
+// Program is like the function [Program].
+func (k Kind) Program(plan []byte, needs int64) (module []byte, memory uint64, err error) {
 	if len(plan) > MaxPlan {
 		return nil, 0, &TooLarge{int64(len(plan))}
 	}
 	if len(plan) > MaxInside {
 		plan = header(fromFile)
 	}
-	module, memory = withSegment(plan, needs)
+	module, memory = k.withSegment(plan, needs)
 	return module, memory, nil
 }
 
 // Shared is like [Program] for a plan of any size that the job receives as the data file [File].
 func Shared(needs int64) (module []byte, memory uint64) {
-	return withSegment(header(fromFile), needs)
+	return Networks.Shared(needs)
+}
+
+// Shared is like the function [Shared].
+func (k Kind) Shared(needs int64) (module []byte, memory uint64) {
+	return k.withSegment(header(fromFile), needs)
 }
 
 // Interpreter is like [Program], but the program reads its plan from the start of standard input.
 // One program can therefore execute any plan that needs at most the given memory.
 func Interpreter(needs int64) (module []byte, memory uint64) {
-	return withSegment(header(fromStdin), needs)
+	return Networks.Interpreter(needs)
+}
+
+// Interpreter is like the function [Interpreter].
+func (k Kind) Interpreter(needs int64) (module []byte, memory uint64) {
+	return k.withSegment(header(fromStdin), needs)
 }
 
 // These values of a header's first word tell the program where its plan is; see read_plan in
@@ -70,9 +106,9 @@ const (
 func header(source byte) []byte { return append([]byte{source}, make([]byte, headBytes-1)...) }
 
 // withSegment returns the program with data as its first data segment, which is passive.
-func withSegment(data []byte, needs int64) (module []byte, memory uint64) {
+func (k Kind) withSegment(data []byte, needs int64) (module []byte, memory uint64) {
 	memory = uint64(planAt+needs+page-1) / page * page
-	m := wasmbin.Decode(program, wasmbin.Dialect{})
+	m := wasmbin.Decode(k.program(), wasmbin.Dialect{})
 	m.Memory = wasmbin.FixedSize(uint32(memory / page))
 	m.DataCount = true
 	m.Data = slices.Insert(m.Data, 0, wasmbin.Segment{Passive: true, Bytes: data})

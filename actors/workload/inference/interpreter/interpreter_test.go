@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/wasmbin"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -25,7 +26,7 @@ func TestProgram(t *testing.T) {
 	if !form.Program || uint64(form.Info.MemoryPages)<<16 <= memory {
 		t.Errorf("%+v", form.Info)
 	}
-	if module, _, err = Program(make([]byte, MaxInside+1), 20<<20); err != nil || len(module) > len(program)+1<<10 {
+	if module, _, err = Program(make([]byte, MaxInside+1), 20<<20); err != nil || len(module) > len(networkProgram)+1<<10 {
 		t.Errorf("a large plan must not be embedded: got a module of %d bytes, error %v", len(module), err)
 	}
 	if _, _, err := Program(make([]byte, MaxPlan+1), 300<<20); !errors.As(err, new(*TooLarge)) {
@@ -36,11 +37,19 @@ func TestProgram(t *testing.T) {
 func TestProgramIsBuiltFromItsSources(t *testing.T) {
 	soaktest.SkipShort(t)
 	soaktest.Need(t, soaktest.WASICompiler())
-	out := filepath.Join(t.TempDir(), "out.wasm")
+	out := t.TempDir()
 	if text, err := exec.CommandContext(t.Context(), "./build.sh", out).CombinedOutput(); err != nil || len(text) > 0 {
 		t.Fatalf("%v: %s", err, text)
 	}
-	if rebuilt, err := os.ReadFile(out); err != nil || !bytes.Equal(rebuilt, program) {
-		t.Errorf("the sources build a different program than kernel.wasm: run build.sh (read error: %v)", err)
+	for name, program := range map[string][]byte{"kernel.wasm": networkProgram, "decoder.wasm": decoderProgram} {
+		if rebuilt, err := os.ReadFile(filepath.Join(out, name)); err != nil || !bytes.Equal(rebuilt, program) {
+			t.Errorf("the sources build a different program than %s: run build.sh (read error: %v)", name, err)
+		}
+	}
+}
+
+func TestProgramForNetworksIsThatOfTheReleases(t *testing.T) {
+	if !wasmbin.HasCode(networkProgram, "f7ec57363e44ed3979d35d4fccc155859642398a3dd2766800ab488916176a68") {
+		t.Error("released workers would lose their native kernels, and earlier runs could be neither reused nor verified")
 	}
 }

@@ -17,6 +17,9 @@ const (
 	MaxStopBytes    = 256 // of each stop string
 )
 
+// MarkStart begins the piece of a token that stands for no text. A stop string can match the text with or without such pieces.
+const MarkStart = '\ufde0'
+
 // A Request scores some of its own tokens, and then continues them. Its result depends on nothing else but the model.
 type Request struct {
 	Tokens    []int32 // There is at least one.

@@ -235,7 +235,7 @@ func (d *Decoder) Plan(cacheBytes int64) (*Plan, error) {
 		return nil, &Error{Detail: fmt.Sprintf("the model needs %d MiB of memory, but a job has at most 3.5 GiB", total>>18)}
 	}
 
-	p := &Plan{Steps: 1, MemoryBytes: int64(total) * 4}
+	p := &Plan{Kind: interpreter.Decoders, Steps: 1, MemoryBytes: int64(total) * 4}
 	p.image = image{head: make([]byte, 0, 4*layout.weightsAt), weights: d.weights, size: 4 * workAt}
 	p.put(Magic, layout.weightsAt, workAt, total, 1, 0, 0, total-slack)
 	p.put(stepAt, 0, 0, 1)

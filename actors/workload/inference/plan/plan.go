@@ -31,6 +31,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/onnx"
 )
 
@@ -65,6 +66,8 @@ type Plan struct {
 	// Variants describes, without Bytes, each input size of a plan from [Options.PrepareVariants].
 	// The ports and the work of the plan itself are then those of its last variant.
 	Variants []*Plan
+	// Kind selects the program that executes the plan.
+	Kind interpreter.Kind
 
 	image image // replaces Bytes in a plan from [Network.Split]
 }

@@ -32,7 +32,7 @@ func TestLanguageModel(t *testing.T) {
 	encoded := make([]byte, p.Size())
 	_, err = p.ReadAt(encoded, 0)
 	check(t, err)
-	program, memory, err := interpreter.Program(encoded, p.MemoryBytes)
+	program, memory, err := p.Kind.Program(encoded, p.MemoryBytes)
 	check(t, err)
 	program, err = link.Bind(program, link.Settings{Memory: memory + 8<<20})
 	check(t, err)

@@ -183,10 +183,10 @@ func TestAnswersEndBeforeStopsAndStayText(t *testing.T) {
 func TestStopStringMayNameAControlToken(t *testing.T) {
 	m := newTestModel(t)
 	text := func(s string) []interpreter.Token { return say(s, interpreter.FinishLength).Generated }
-	generated := slices.Concat(text("a"), []interpreter.Token{token(beginToken, 0)}, text("b"), []interpreter.Token{token(beginToken, 0)}, text("c<s>d"))
-	for stop, want := range map[string]string{"<s>": "a", "b<s>": "a", "<s>c": "ab", "<s>d": "abc", ">": "abc<s", "<unk>": "abc<s>d"} {
+	generated := slices.Concat(text("a"), []interpreter.Token{token(beginToken, 0)}, text("b"), []interpreter.Token{token(beginToken, 0)}, text("c<s>d"), []interpreter.Token{token(endToken, 0)})
+	for stop, want := range map[string]string{"<s>": "a", "b<s>": "a", "<s>c": "ab", "<s>d": "abc", ">": "abc<s", "<unk>": "abc<s>d", "bc": "a", "d</s>": "abc<s>"} {
 		_, requests := command{file: "in.txt", content: "1", options: Options{Sampling: Sampling{Stop: []string{stop}}}}.requests(t, m)
-		if got := m.answer(&requests[0], &interpreter.Result{Generated: generated}); got != want {
+		if got := m.answer(&requests[0], &interpreter.Result{Generated: generated, Finish: interpreter.FinishEndToken}); got != want {
 			t.Errorf("%q: got %q, want %q", stop, got, want)
 		}
 	}

@@ -92,10 +92,12 @@ func (m *Model) answer(request *interpreter.Request, result *interpreter.Result)
 	for _, token := range result.Generated {
 		tokens = append(tokens, token.ID)
 	}
+	end := m.stops.textBefore(tokens, request.Stop)
 	if result.Finish == interpreter.FinishEndToken {
 		tokens = tokens[:len(tokens)-1]
 	}
-	return m.stops.cut(tokens, request.Stop)
+	text := m.decode(tokens)
+	return text[:min(end, len(text))]
 }
 
 // validText replaces the bytes that are not UTF-8. A model can generate any bytes, and a limit of tokens can fall within

@@ -12,7 +12,7 @@ import (
 
 // A control token adds nothing to an answer, but a stop string may name one, as "<|im_start|>user" does. Where stop strings are
 // matched, each such token therefore stands for a mark that no ordinary text contains. Its name would not do, because the stop
-// string ">" would match a part of it.
+// string ">" would match a part of it. The text without marks is searched too, because it becomes the answer.
 
 // maxStops limits the stop strings of a user. A job may receive each of them a second time, with marks.
 const maxStops = interpreter.MaxStops / 2
@@ -26,8 +26,8 @@ type stopMatcher struct {
 
 // markOf writes the ID of a token in hexadecimal, with digits that Unicode reserves for a program's internal use.
 func markOf(id int32) string {
-	const start, zero = '\ufde0', '\ufdd0'
-	mark := []rune{start}
+	const zero = '\ufdd0'
+	mark := []rune{interpreter.MarkStart}
 	for shift := 0; shift < 24; shift += 4 {
 		mark = append(mark, zero+id>>shift&15)
 	}
@@ -38,7 +38,7 @@ func newStopMatcher(v *textmodel.Vocabulary) stopMatcher {
 	m := stopMatcher{vocabulary: v, pieces: slices.Clone(v.Pieces())}
 	var controls []int32
 	for id := range int32(len(m.pieces)) {
-		if _, ends := slices.BinarySearch(v.EndTokens(), id); m.pieces[id] == "" && v.Name(id) != "" && !ends {
+		if m.pieces[id] == "" && v.Name(id) != "" {
 			controls = append(controls, id)
 		}
 	}
@@ -68,22 +68,28 @@ func (m stopMatcher) forJob(stops []string) ([]string, error) {
 	return all, nil
 }
 
-// cut returns the text of the tokens up to the first of a job's stop strings.
-func (m stopMatcher) cut(tokens []int32, stops []string) string {
-	var marked, text strings.Builder
+// textBefore returns the length of the tokens' text before the first of a job's stop strings, or the whole length.
+func (m stopMatcher) textBefore(tokens []int32, stops []string) int {
+	var marked, plain strings.Builder
 	for _, id := range tokens {
 		marked.WriteString(m.pieces[id])
+		plain.WriteString(m.vocabulary.Pieces()[id])
 	}
-	left := marked.Len()
-	for _, stop := range stops {
-		if at := strings.Index(marked.String(), stop); at >= 0 {
-			left = min(left, at)
-		}
-	}
+	length, left := 0, firstStop(marked.String(), stops)
 	for _, id := range tokens {
-		piece := m.vocabulary.Pieces()[id]
-		text.WriteString(piece[:min(left, len(piece))])
+		length += min(left, len(m.vocabulary.Pieces()[id]))
 		left -= min(left, len(m.pieces[id]))
 	}
-	return text.String()
+	return min(length, firstStop(plain.String(), stops))
+}
+
+// firstStop returns the position of the first stop string in a text, or its length.
+func firstStop(text string, stops []string) int {
+	first := len(text)
+	for _, stop := range stops {
+		if at := strings.Index(text, stop); at >= 0 {
+			first = min(first, at)
+		}
+	}
+	return first
 }

@@ -1,7 +1,9 @@
 // This program executes the plan of a neural network (see actors/workload/inference/plan) for every sample on
 // standard input, and writes the results to standard output. A sample is the concatenation of all
 // inputs, and a result that of all outputs, as plan.Port describes. A plan without inputs runs once.
-// The plan of a language model has the single step GENERATE instead, which reads and writes for itself.
+//
+// With DECODER, this is the program for language models instead, which has only their steps. Their plan has the single
+// step GENERATE, which reads and writes for itself.
 #include "tensor.h"
 #include "functions.h"
 #include "temporary.h"
@@ -11,7 +13,9 @@
 #include "winograd.h"
 #include "elements.h"
 #include "widen.h"
+#ifdef DECODER
 #include "project.h"
+#endif
 
 // The size of a port is in words. The PIXELS bit in it marks an input of bytes, and the VARIABLE bit
 // an output that is described by the Tensor at its address.
@@ -24,6 +28,10 @@ enum { SOFTMAX = 5, PROJECT = 14, GENERATE };
 // step returns the number of following steps to skip.
 static KERNEL u32 step(u32 code, u32 words, const u32 *args) {
   switch (code) {
+#ifdef DECODER
+  STEP(SOFTMAX, Softmax, softmax)
+  STEP(PROJECT, Project, project)
+#else
   STEP(1, Convolve, convolve)
   STEP(2, Multiply, multiply)
   STEP(3, Copy, copy)
@@ -37,7 +45,7 @@ static KERNEL u32 step(u32 code, u32 words, const u32 *args) {
   STEP(11, Whole, convolve_whole)
   STEP(12, Winograd, convolve_winograd)
   STEP(13, Widen, widen)
-  STEP(PROJECT, Project, project)
+#endif
   default: __builtin_trap();
   }
   return 0;
@@ -69,9 +77,11 @@ static KERNEL void run_steps(const u32 *s, u32 count) {
   ONCE while ((s = offer_steps(s, end, stack)) < end) s = compute_steps(s, end, stack);
 }
 
+#ifdef DECODER
 #include "decoder.h"
 #include "sampling.h"
 #include "generate.h"
+#endif
 
 // read_input reads one input of a sample. Bytes are read into the end of the input's buffer and
 // then expanded to float32 in place.
@@ -156,8 +166,10 @@ static int compute_sample(void) {
 __attribute__((export_name("_start"))) void start(void) {
   read_plan();
   check_plan();
+#ifdef DECODER
   u32 *first = (u32 *)(NUMBERS + VARIANTS->at);
   if (!VARIANTS->inputs && !VARIANTS->outputs && VARIANTS->steps && first[0] == GENERATE) return generate((Decoder *)(first + 2));
+#endif
   u32 sample = 0;
   do begin_sample(sample++);
   while (compute_sample());

@@ -13,9 +13,13 @@ const (
 	ImportName   = "offer_steps"
 )
 
-// knownCode is the hash of the interpreter's code, as admission links and meters it. Before it is changed, this package
-// must be brought in line with the interpreter, which the sandbox's FuzzNativeSteps checks.
-const knownCode = "25ac0191f7bf8d86514a98363e31e8427481f3117db9499da3077e6a961ce833"
+// These are the hashes of the interpreter's two programs, as admission links and meters them. Before one is changed, this
+// package must be brought in line with the interpreter, which the sandbox's FuzzNativeSteps checks. A step that a program lacks
+// traps in its trial, and so is never replaced.
+const (
+	networkCode = "570ec535c3c328632ffdd9f80c8e802af434cb53bbe60a974cd46131277df045"
+	decoderCode = "07bdd8a3c7102e321fcc14577cf6dee894a7f3e34037e10853c023adee5664d5"
+)
 
 const maxCodeBytes = 1 << 20 // A larger module need not be hashed.
 
@@ -36,7 +40,10 @@ func CodeHash(code []byte) string {
 }
 
 // IsKnown reports whether code is that of the interpreter.
-func IsKnown(code []byte) bool { return CodeHash(code) == knownCode }
+func IsKnown(code []byte) bool {
+	hash := CodeHash(code)
+	return hash == networkCode || hash == decoderCode
+}
 
 // Adapt returns the interpreter with an import in place of its first function, which takes that function's index.
 // code MUST be known, or be the result of wasm.MakePortable or wasm.HideHighAddresses for known code.

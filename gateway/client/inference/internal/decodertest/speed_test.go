@@ -35,7 +35,7 @@ func (m *model) load(cacheBytes int64) *job {
 	encoded := make([]byte, p.Size())
 	_, err = p.ReadAt(encoded, 0)
 	check(err)
-	program, memory := interpreter.Shared(p.MemoryBytes)
+	program, memory := p.Kind.Shared(p.MemoryBytes)
 	program, err = link.Bind(program, link.Settings{
 		Memory: memory + 16<<20, Files: []link.File{{Name: interpreter.File, Shared: uint32(p.Size())}},
 	})

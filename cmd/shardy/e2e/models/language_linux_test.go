@@ -25,7 +25,10 @@ func TestThreeBillionParametersRunOnLargeWorkers(t *testing.T) {
 	shape := gguftest.Shape{Type: gguf.Q6K, Layers: 28, Width: 3072, Hidden: 8192, Heads: 24, Groups: 8, Vocabulary: 128256, TiesOutput: true}
 	s := site.New(t, site.QuickPolicy())
 	s.Must(os.WriteFile(model, gguftest.Model(shape).Bytes(), 0o600))
-	debug.FreeOSMemory() // The processes below need it.
+	// The processes below need the memory. A child also inherits the peak of this one, and TestLargeModels measures that.
+	debug.FreeOSMemory()
+	const resetPeak = "5"
+	s.Must(os.WriteFile("/proc/self/clear_refs", []byte(resetPeak), 0))
 	if described := s.MustRun("generate", model).Out; !strings.Contains(described, "3.21 billion") {
 		t.Errorf("got the description %s", described)
 	}
