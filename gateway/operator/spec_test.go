@@ -180,6 +180,26 @@ func TestSpecErrorsNameTheField(t *testing.T) {
 	}
 }
 
+func TestSharedDataHasTheOperatorsLimit(t *testing.T) {
+	w := operatortest.StartWith(t, operator.Config{MaxSharedBytes: 10}, func(d *operator.Deps) { d.Orchestrator = acceptingHost{d.Orchestrator} })
+	admin := dial(w, "")
+	five := upload(t, admin, "12345")
+	submit := func(shared ...*eventv1.BlobRef) error {
+		template := &eventv1.JobSpec{Module: w.Module(t), FuelLimit: 1000, Shared: shared}
+		_, err := admin.SubmitPipeline(t.Context(), &operatorv1.SubmitPipelineRequest{
+			Spec:   &eventv1.PipelineSpec{Stages: []*eventv1.StageSpec{{Template: template}}},
+			Chunks: []*eventv1.BlobRef{five},
+		})
+		return err
+	}
+	if err := submit(five, upload(t, admin, "abcde")); err != nil {
+		t.Errorf("at the limit: %v", err)
+	}
+	if err := submit(five, upload(t, admin, "abcdef")); err == nil || !strings.Contains(err.Error(), "--max-shared") {
+		t.Errorf("above the limit: %v", err)
+	}
+}
+
 func errorField(err error) string {
 	e, ok := err.(*connect.Error)
 	if !ok {

@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf"
@@ -13,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client/provenance"
+	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
 func languageModel() *gguftest.File {
@@ -45,6 +48,31 @@ func TestGenerateRefusesBeforeAnyUpload(t *testing.T) {
 	s.check("generate m.gguf --prompt {text}", core.ExitUsage, "without --input")
 	s.check("generate m.gguf -o out.csv", core.ExitUsage, "requires --input or --prompt")
 	s.expectNothingSubmitted()
+}
+
+func TestGenerateAdvisesToRepeatItAfterATimeout(t *testing.T) {
+	soaktest.SkipShort(t)
+	s := newScript(t)
+	s.write("m.gguf", languageModel().Bytes())
+	s.world.Do(operatortest.Hold)
+	ctx := manualDeadline{context.Background(), make(chan struct{})}
+	expire := sync.OnceFunc(func() { close(ctx.expired) })
+	defer expire()
+	out, code := s.start(ctx, "generate", s.path("m.gguf"), "--prompt", "a", "--max-tokens", "2")
+	eventually(t, "the command waits for a worker", func() bool { return strings.Contains(out.String(), "being computed") })
+	expire()
+	if got := <-code; got != core.ExitTimeout || !strings.Contains(out.String(), "get its output:  repeat this command") {
+		t.Errorf("exit code %d\n%s", got, out)
+	}
+}
+
+func TestGenerateWarnsOfTheApostrophesOfItsOwnTable(t *testing.T) {
+	s := newScript(t)
+	s.write("m.gguf", languageModel().Bytes())
+	s.write("in.txt", []byte("- a\n'b'\n"))
+	const command = "generate m.gguf --max-tokens 2 --local "
+	s.check(command+"--input in.txt -o out.csv", core.ExitOK, "")
+	s.check(command+"--input out.csv --prompt {text} --keep-columns text", core.ExitOK, "in 1 cell of out.csv, an apostrophe")
 }
 
 func TestGenerateGivesTheSameRowsEverywhere(t *testing.T) {

@@ -487,7 +487,11 @@ func (c *computation) explain(ctx context.Context, err error) {
 	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && c.req.hasTable() && c.input.Complete():
 		ws.Logf("the output is still on the orchestrator; to download it: %s", c.attachCommand())
 	case (c.ended == nil || IsUnchecked(c.ended)) && c.input.Complete():
-		reportStillRunning(ws, id, c.attachCommand())
+		download := c.attachCommand()
+		if download == "" && c.output == nil { // The pipeline's own output is not what the user asked for.
+			download = "repeat this command"
+		}
+		reportStillRunning(ws, id, download)
 	}
 }
 

@@ -51,6 +51,8 @@ var neutralValues = map[string]string{
 	"logit_bias":         "{}",
 	"suffix":             `""`,
 	"tools":              "[]",
+	"tool_calls":         "[]",
+	"ignore_eos":         "false",
 	"response_format":    `{"type":"text"}`,
 }
 
@@ -119,9 +121,20 @@ func (r *reader) readBatch(ctx context.Context) error {
 		var seed *uint64
 		if cause == nil {
 			seed, cause = b.readCall(ctx, row, &object{fields: fields, names: names})
+		} else {
+			row.Call.CustomID = customIDOf(line.Text)
 		}
 		return r.add(ctx, row, seed, cause)
 	})
+}
+
+// customIDOf returns the custom_id of a line that is invalid elsewhere, or nil if it cannot be read.
+func customIDOf(line string) (id *string) {
+	var fields map[string]jsontext.Value
+	if json.Unmarshal([]byte(line), &fields, jsontext.AllowInvalidUTF8(true)) != nil || json.Unmarshal(fields["custom_id"], &id) != nil {
+		return nil
+	}
+	return id
 }
 
 // readCall sets the requests of a row, and returns its seed if it has one. An error is the cause of the row's failure.

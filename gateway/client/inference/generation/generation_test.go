@@ -332,6 +332,7 @@ func TestBadRequestsFailAlone(t *testing.T) {
 		{completionsURL, `"prompt":[1,null]`, "prompt must be"},
 		{completionsURL, `"prompt":[1,500]`, "the token 500"},
 		{completionsURL, `"prompt":"a","prompt":"b"`, `the field "prompt" twice`},
+		{completionsURL, `"prompt":"a \ud83d"`, "half of a character"},
 		{completionsURL, `"prompt":"a","temperature":"0"`, "temperature must be a number"},
 		{completionsURL, `"prompt":"a","temperature":-1`, "temperature is -1"},
 		{completionsURL, `"prompt":"a","top_p":0`, "top_p is 0"},
@@ -357,6 +358,9 @@ func TestBadRequestsFailAlone(t *testing.T) {
 			continue
 		}
 		checkContains(t, failed.Error.Message, c.want)
+		if !strings.Contains(c.want, "twice") {
+			checkContains(t, first, `"custom_id":"0"`)
+		}
 		checkContains(t, second, `"status_code":200`)
 	}
 }

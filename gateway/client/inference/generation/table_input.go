@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/client/inference/dataset"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
+	"github.com/shardy-network/orchestrator/projections/tasktable"
 )
 
 // lineColumn is the name of the only column of a file of lines.
@@ -184,9 +185,13 @@ func (t *tableReader) readCSV(ctx context.Context) (err error) {
 	}
 	values := map[string]Value{}
 	var addErr error // Scan would report it as a fault of the input.
+	protected := 0   // the number of used cells that look as if a table of results had put an apostrophe before them
 	err = table.Scan(func(cells []string) error {
 		for i, cell := range cells {
 			values[table.Columns[i]] = textOf(cell)
+			if text, ok := strings.CutPrefix(cell, "'"); ok && tasktable.TextCell(text) == cell && slices.Contains(t.used, table.Columns[i]) {
+				protected++
+			}
 		}
 		addErr = t.addRow(ctx, t.Count+1, values, nil)
 		return addErr
@@ -195,6 +200,10 @@ func (t *tableReader) readCSV(ctx context.Context) (err error) {
 		return addErr
 	}
 	t.ws.AddNotes(table.Notes...)
+	if protected > 0 {
+		t.ws.Warn(fmt.Sprintf("in %s of %s, an apostrophe precedes the sign of a formula, and the model receives it: "+
+			"to repeat earlier results, write them with --plain-cells or as JSON Lines", phrase.Count(protected, "cell"), t.inputName()))
+	}
 	return err
 }
 
@@ -260,6 +269,9 @@ func objectFields(object jsontext.Value, subject string) (fields map[string]json
 	if err := json.Unmarshal(object, &fields); err != nil {
 		if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok && errors.Is(err, jsontext.ErrDuplicateName) {
 			return nil, nil, fmt.Errorf("%s has the field %.60q twice", subject, syntax.JSONPointer.LastToken())
+		}
+		if object.IsValid(jsontext.AllowInvalidUTF8(true)) {
+			return nil, nil, fmt.Errorf(`%s has half of a character: an escape from \ud800 to \udfff lacks its pair`, subject)
 		}
 		return nil, nil, fmt.Errorf("%s is not valid JSON: put one whole object on each line", subject)
 	}

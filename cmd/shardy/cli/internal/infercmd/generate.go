@@ -133,6 +133,9 @@ func logGenerated(a *core.App, r *inference.GenerateResult, isLocal bool) {
 		text += fmt.Sprintf(", %d failed", r.FailedRows)
 	}
 	text += fmt.Sprintf(": %s read and %d generated", phrase.Count(r.PromptTokens, "token"), r.GeneratedTokens)
+	if r.Reused > 0 {
+		text += fmt.Sprintf("; %d of %s reused", r.Reused, phrase.Count(r.Chunks, "chunk"))
+	}
 	if r.TokensPerSecond > 0 {
 		text += fmt.Sprintf(", %.1f tokens/s", r.TokensPerSecond)
 	}

@@ -21,7 +21,7 @@ from .._values._codec import decode
 from ._declared import Declared, Item, check, located
 from ._path_patterns import Pattern, derive, fill, is_constant, whole, words_of
 
-MAX_CALL_BYTES = 1000 << 20  # A job's shared data has at most 1 GiB, which includes its code.
+MAX_CALL_BYTES = 1000 << 20  # Every worker accepts 1 GiB of shared data, which includes the code.
 # A job holds its files twice. Guesses stop at this total, so that they never need more memory than any deployment allows.
 GUESSED_CALL_BYTES = 160 << 20
 SMALL_GUESSES_BYTES = 1 << 20  # for a call whose requests exceed that total
