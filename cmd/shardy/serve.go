@@ -250,7 +250,7 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		return cfg, cli.Usage(fmt.Errorf("--module-memory %d: must be 64 to %d MiB", f.moduleMiB, link.MaxMemory/mebibyte))
 	}
 	const mostSharedMiB = job.MaxSharedBytes / mebibyte
-	f.sharedMiB = cmp.Or(f.sharedMiB, min(max(limits.MachineMemory()/5, blocks.MaxSmallShared/mebibyte), mostSharedMiB))
+	f.sharedMiB = cmp.Or(f.sharedMiB, defaultSharedMiB(limits.MachineMemory()))
 	if f.sharedMiB > mostSharedMiB {
 		return cfg, cli.Usage(fmt.Errorf("--max-shared %d: must be at most %d MiB", f.sharedMiB, mostSharedMiB))
 	}
@@ -452,4 +452,9 @@ func writeAddressFile(ctx context.Context, name, addr string) error {
 func defaultModuleMiB(machineMiB uint64) uint64 {
 	const step = 512
 	return min(max((machineMiB/2+step-1)/step*step, step), link.MaxMemory/mebibyte)
+}
+
+// defaultSharedMiB returns the default of --max-shared.
+func defaultSharedMiB(machineMiB uint64) uint64 {
+	return min(max(machineMiB/5, blocks.MaxSmallShared/mebibyte), job.MaxSharedBytes/mebibyte)
 }

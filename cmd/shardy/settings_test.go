@@ -77,7 +77,8 @@ func TestSettingPrecedence(t *testing.T) {
 		}
 	}
 	if want := (operator.Config{
-		RequestRate: 7.5, MaxRequests: 512, MaxRequestBytes: 20 << 20, MaxStreams: 7, MaxStreamsToken: 6, MaxModuleMemory: defaultModuleMiB(limits.MachineMemory()) << 20, Visitors: operator.AnonymousLimits{Rate: 50},
+		RequestRate: 7.5, MaxRequests: 512, MaxRequestBytes: 20 << 20, MaxStreams: 7, MaxStreamsToken: 6, Visitors: operator.AnonymousLimits{Rate: 50},
+		MaxModuleMemory: defaultModuleMiB(limits.MachineMemory()) << 20, MaxSharedBytes: defaultSharedMiB(limits.MachineMemory()) << 20,
 	}); !reflect.DeepEqual(cfg.API, want) {
 		t.Errorf("API %+v, want %+v", cfg.API, want)
 	}
