@@ -4,10 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -50,7 +49,7 @@ func (t Toolchain) translateFortran(ctx context.Context, r *request, source inpu
 	case r.goal == text:
 		return t.runFlang(ctx, append(args, "-fsyntax-only", "-x", "f95-cpp-input", source.word))
 	}
-	if err := t.refusePaddedLiterals(ctx, args, source); err != nil {
+	if err := t.refuseMisreadLiterals(ctx, args, source); err != nil {
 		return err
 	}
 	listing, err := t.readFlang(ctx, append(args, "-emit-llvm"), source)
@@ -77,54 +76,15 @@ func (t Toolchain) translateFortran(ctx context.Context, r *request, source inpu
 
 // readFlang returns what flang writes for a file.
 func (t Toolchain) readFlang(ctx context.Context, args []string, source input) (string, error) {
+	if piped, ok := t.In.(io.Seeker); ok { // withHeaders has kept the standard input, which flang reads several times.
+		if _, err := piped.Seek(0, io.SeekStart); err != nil {
+			return "", err
+		}
+	}
 	var listing strings.Builder
 	t.Out = &listing
 	err := t.runFlang(ctx, append(args, "-o", "-", "-x", "f95-cpp-input", source.word))
 	return listing.String(), err
-}
-
-// flang takes an unlimited line of fixed form for one of a million columns, and fills it with blanks if a literal continues on the
-// next line. gfortran adds none. Its preprocessor shows those blanks as thousands of such lines.
-var paddedLiteral = strings.Repeat("     &"+strings.Repeat(" ", 66)+"&\n", 1000)
-
-func (t Toolchain) refusePaddedLiterals(ctx context.Context, args []string, source input) error {
-	if !slices.Contains(args, "-ffixed-line-length=none") && !slices.Contains(args, "-ffixed-line-length=0") {
-		return nil
-	}
-	if source.word == "-" { // It could not be read again.
-		return errors.New("-ffixed-line-length-none needs a source file instead of standard input")
-	}
-	text, err := t.readFlang(ctx, append(args, "-w", "-E"), source)
-	if strings.Contains(text, paddedLiteral) {
-		return fmt.Errorf("%s: a literal continues on the next line, and with -ffixed-line-length-none flang would fill the rest of "+
-			"its first line with blanks: write it as two literals, joined with //", source.word)
-	}
-	return err
-}
-
-// C returns a structure with one number as that number, but flang passes an address as for any other. The listing does not tell
-// such a function from a subroutine, so flang's earlier form of the file is searched if the listing has such a type.
-var (
-	// The group is the type's name.
-	wrappedScalar = regexp.MustCompile(`(?m)^%(\S+) = type \{ [^,]* \}$`)
-	// The groups are the type of the result and the function's name.
-	wrappedResult = regexp.MustCompile(`func\.func .* -> !fir\.type<([^,\n]*)> attributes \{.*fir\.bindc_name = "(\w+)"`)
-	// Such a type is a pointer of C, or has several numbers.
-	isReturnedCorrectly = regexp.MustCompile(`^_QM__fortran_builtins|complex<|array<([2-9]|\d\d)`).MatchString
-)
-
-func mayReturnWrappedScalar(listing string) bool {
-	return slices.ContainsFunc(wrappedScalar.FindAllStringSubmatch(listing, -1), func(m []string) bool { return !isReturnedCorrectly(m[1]) })
-}
-
-func (t Toolchain) refuseWrappedScalars(ctx context.Context, args []string, source input) error {
-	earlier, err := t.readFlang(ctx, append(args, "-w", "-emit-hlfir"), source)
-	for _, m := range wrappedResult.FindAllStringSubmatch(earlier, -1) {
-		if !isReturnedCorrectly(m[1]) {
-			return fmt.Errorf("the bind(c) function %s cannot return a derived type with one component: return that component", m[2])
-		}
-	}
-	return err
 }
 
 // compileListing compiles a listing that does not come from clang.

@@ -240,14 +240,17 @@ func (e *fortranEditor) editInstruction(line string, inFirstBlock bool) {
 func (e *fortranEditor) placeLocal(line, name, kind string) {
 	size, _ := e.types().sizeOf(kind)
 	isLarge := size > e.maxStackBytes
-	if isLarge {
+	switch {
+	case isLarge:
 		state := "@" + e.newName()
 		fmt.Fprintf(&e.added, "%s = internal global { ptr, i8 } zeroinitializer\n", state)
 		e.declare("noalias ptr @__shardy_fortran_take_local(ptr, i64)")
 		e.declare("void @__shardy_fortran_return_local(ptr, ptr)")
 		e.emit("%s = call ptr @__shardy_fortran_take_local(ptr %s, i64 %d)", name, state, size)
 		e.current.exit = append(e.current.exit, fmt.Sprintf("  call void @__shardy_fortran_return_local(ptr %s, ptr %s)", state, name))
-	} else {
+	case byteArray.MatchString(kind) && size%hollerithWord != 0:
+		e.placePadded(name, size)
+	default:
 		e.current.body = append(e.current.body, line)
 	}
 	switch isNumber := !strings.ContainsAny(kind, "[{%"); {
@@ -257,6 +260,21 @@ func (e *fortranEditor) placeLocal(line, name, kind string) {
 		e.declare("void @llvm.memset.p0.i8.i64(ptr, i8, i64, i1)") // LLVM corrects the name, which the listing may have declared.
 		e.emit("call void @llvm.memset.p0.i8.i64(ptr %s, i8 0, i64 %d, i1 false)", name, size)
 	}
+}
+
+// hollerithWord is the size of the widest default integer, in bytes.
+const hollerithWord = 8
+
+var byteArray = regexp.MustCompile(`^\[\d+ x i8\]$`)
+
+// placePadded allocates a string, and fills the rest of its last word with blanks. gfortran does so for a Hollerith argument, which
+// the callee reads as numbers. flang passes a copy on the stack, and the listing does not tell that from other strings.
+func (e *fortranEditor) placePadded(name string, size uint64) {
+	blanks := hollerithWord - size%hollerithWord
+	end := "%" + e.newName()
+	e.emit("%s = alloca [%d x i8], align %d", name, size+blanks, hollerithWord)
+	e.emit("%s = getelementptr i8, ptr %s, i64 %d", end, name, size)
+	e.emit(`store [%d x i8] c"%s", ptr %s`, blanks, strings.Repeat(" ", int(blanks)), end)
 }
 
 // loadComplexParameters inserts a load for each use of a parameter that is now passed by its address.

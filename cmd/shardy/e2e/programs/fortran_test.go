@@ -244,6 +244,9 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 			"type, bind(c) :: t\nreal x\nend type\ninterface\ntype(t) function f() bind(c)\nimport\nend\nend interface\nprint *, f()",
 			"function f cannot return",
 		},
+		"lowercase":  {"character(4) :: s = 'Text'\nprint *, s.ne.1_'Text'", "put it in parentheses"},
+		"hollerith":  {"character(4) :: s = 'Text'\nprint *, s.EQ.4HText", ".EQ.4H... to lower case"},
+		"digits":     {"character(200) :: s = repeat('1', 200)\nread (s, *, round='up') x", "only be read with ROUND='nearest'"},
 		"undeclared": {"implicit none\nprint *, iargc()", "declare it like an external function"},
 		"conversion": {"implicit none\nprint *, int8(1)", "write int(x, 8)"},
 		"closures": {
@@ -272,6 +275,21 @@ func TestContinuedLiteralIsNotPaddedSilently(t *testing.T) {
 	out, err := command(t, dir, "", site.Binary, "fortran", "-ffixed-line-length-none", "p.f").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "joined with //") {
 		t.Errorf("got %v: %s", err, out)
+	}
+}
+
+func TestPipedSourceIsCheckedLikeAFile(t *testing.T) {
+	needTools(t)
+	for want, source := range map[string]string{
+		// The preprocessor continues this line within the operator.
+		"put it in parentheses": "character(4) s\nprint *, " + strings.Repeat("1 + ", 12) + "123, s.ne.1_'Text'\nend",
+		"function f cannot return": "module m\ntype, bind(c) :: t\nreal x\nend type\ncontains\n" +
+			"type(t) function f() bind(c)\nf%x = 1\nend\nend",
+	} {
+		out, err := command(t, t.TempDir(), source, site.Binary, "fortran", "-c", "-o", "p.o", "-x", "f95", "-").CombinedOutput()
+		if err == nil || !strings.Contains(string(out), want) {
+			t.Errorf("got %v, want %q: %s", err, want, out)
+		}
 	}
 }
 

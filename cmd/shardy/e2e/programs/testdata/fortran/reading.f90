@@ -17,4 +17,15 @@ program reading
   read (unit, *) i, z
   read (unit, *, decimal='comma') r
   print *, i, z, r
+  block ! The last digit of each number decides its value.
+    character(2100) :: long(3)
+    real(8) :: d
+    long = [character(2100) :: '0.'//repeat('0', 300)//'15e301', '16777217.'//repeat('0', 300)//'1', &
+      '9007199254740993.'//repeat('0', 2000)//'1']
+    do k = 1, size(long)
+      read (long(k), *) r
+      read (long(k), '(f2100.0)') d
+      print *, r, d
+    end do
+  end block
 end program

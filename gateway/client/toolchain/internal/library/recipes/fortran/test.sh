@@ -5,9 +5,12 @@
 . "$here/gcc.sh"
 tests=gcc/testsuite/gfortran.dg
 unpack_gcc "$tests"/{arrayio,dtio,inquire,list_read,namelist,streamio}_'[0-9]*'
-rm "$tests/list_read_9.f90" # It calls fputc, which is not offered.
-rm "$tests/dtio_14.f90"     # flang's scanner changes the case of the literal in .ne.4_"Text".
-rm "$tests/dtio_15.f90"     # It expects gfortran's value of iostat_inquire_internal_unit instead of the constant's.
+
+# Three tests need the remedies that the manual gives.
+sed -i "s/call fputc(10,'3')/write(10) '3'/" "$tests/list_read_9.f90"
+sed -i -E 's/\.ne\.(4_"[^"]*")/.ne.(\1)/' "$tests/dtio_14.f90"
+sed -i -e 's/^   use string_m/&; use iso_fortran_env/' -e 's/5018/iostat_inquire_internal_unit/' "$tests/dtio_15.f90"
+
 count=0
 for test in "$tests"/*; do
 	if ! grep -qE 'dg-do +run' "$test" || grep -qE 'dg-(additional-)?options|dg-shouldfail' "$test"; then continue; fi

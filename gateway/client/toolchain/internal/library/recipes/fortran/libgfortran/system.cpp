@@ -1,6 +1,7 @@
 // This file has the functions of Linux on x86-64 that libgfortran relies on.
 #include "flang/Decimal/decimal.h"
 #include <cerrno>
+#include <cstdlib>
 #include <cstring>
 #include <initializer_list>
 #include <sys/stat.h>
@@ -19,7 +20,11 @@ int get_fpu_except_flags() { return 0; }
 void set_fpu() {}
 void show_backtrace(bool) {}
 
-template <typename Real, int precision> static Real Parse(const char *text, char **end) {
+// flang's conversion is fast and knows the rounding modes, but it ignores the digits beyond a limit even if all before them are
+// zeros. That limit is 192 digits for real(4).
+constexpr std::size_t maxFastLength{160};
+
+template <typename Real, int precision> static Real ParseShort(const char *text, char **end) {
   FortranRounding rounding{RoundNearest};
   if (roundingMode == GFC_FPE_UPWARD) rounding = RoundUp;
   if (roundingMode == GFC_FPE_DOWNWARD) rounding = RoundDown;
@@ -33,11 +38,17 @@ template <typename Real, int precision> static Real Parse(const char *text, char
   return value;
 }
 
+template <typename Real, int precision> static Real Parse(const char *text, char **end, Real (*parseLong)(const char *, char **)) {
+  if (std::strlen(text) <= maxFastLength) return ParseShort<Real, precision>(text, end);
+  if (roundingMode != GFC_FPE_TONEAREST) runtime_error("A number with more than %zu characters can only be read with ROUND='nearest'", maxFastLength);
+  return parseLong(text, end);
+}
+
 extern "C" {
 
-float shardy_strtof(const char *text, char **end) { return Parse<float, FLT_MANT_DIG>(text, end); }
-double shardy_strtod(const char *text, char **end) { return Parse<double, DBL_MANT_DIG>(text, end); }
-long double shardy_strtold(const char *text, char **end) { return Parse<long double, LDBL_MANT_DIG>(text, end); }
+float shardy_strtof(const char *text, char **end) { return Parse<float, FLT_MANT_DIG>(text, end, std::strtof); }
+double shardy_strtod(const char *text, char **end) { return Parse<double, DBL_MANT_DIG>(text, end, std::strtod); }
+long double shardy_strtold(const char *text, char **end) { return Parse<long double, LDBL_MANT_DIG>(text, end, std::strtold); }
 
 // shardy_is_standard_output reports whether a file is the standard output or error, which a program may have opened by its name.
 bool shardy_is_standard_output(const struct stat *file) {

@@ -1,0 +1,63 @@
+package toolchain
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// This file refuses the sources that flang would compile wrongly, and without a message.
+
+// flang's preprocessor continues a long line in this way.
+const continuation = "&\n     &"
+
+// flang takes an unlimited line of fixed form for one of a million columns, and fills it with blanks if a literal continues on the
+// next line. gfortran adds none. The preprocessor shows those blanks as thousands of such lines.
+var paddedLiteral = strings.Repeat(strings.Repeat(" ", 66)+continuation, 1000)
+
+// flang's scanner takes the end of an operator and the following digits for a real number. It then misses that they begin a
+// literal, such as 4_"Text" or 4HText, and converts it to lower case.
+var literalAfterOperator = regexp.MustCompile(`(?i)\.[a-z]+\.\d+(_["']|h)`)
+
+func (t Toolchain) refuseMisreadLiterals(ctx context.Context, args []string, source input) error {
+	text, err := t.readFlang(ctx, append(args, "-w", "-E"), source)
+	if err != nil {
+		return err
+	}
+	hasUnlimitedLines := slices.Contains(args, "-ffixed-line-length=none") || slices.Contains(args, "-ffixed-line-length=0")
+	if hasUnlimitedLines && strings.Contains(text, paddedLiteral) {
+		return fmt.Errorf("%s: a literal continues on the next line, and with -ffixed-line-length-none flang would fill the rest of "+
+			"its first line with blanks: write it as two literals, joined with //", source.word)
+	}
+	if m := literalAfterOperator.FindString(strings.ReplaceAll(text, continuation, "")); m != "" {
+		return fmt.Errorf("%s: flang would convert the literal in %s... to lower case: put it in parentheses", source.word, m)
+	}
+	return nil
+}
+
+// C returns a structure with one number as that number, but flang passes an address as for any other. The listing does not tell
+// such a function from a subroutine, so flang's earlier form of the file is searched if the listing has such a type.
+var (
+	// The group is the type's name.
+	wrappedScalar = regexp.MustCompile(`(?m)^%(\S+) = type \{ [^,]* \}$`)
+	// The groups are the type of the result and the function's name.
+	wrappedResult = regexp.MustCompile(`func\.func .* -> !fir\.type<([^,\n]*)> attributes \{.*fir\.bindc_name = "(\w+)"`)
+	// Such a type is a pointer of C, or has several numbers.
+	isReturnedCorrectly = regexp.MustCompile(`^_QM__fortran_builtins|complex<|array<([2-9]|\d\d)`).MatchString
+)
+
+func mayReturnWrappedScalar(listing string) bool {
+	return slices.ContainsFunc(wrappedScalar.FindAllStringSubmatch(listing, -1), func(m []string) bool { return !isReturnedCorrectly(m[1]) })
+}
+
+func (t Toolchain) refuseWrappedScalars(ctx context.Context, args []string, source input) error {
+	earlier, err := t.readFlang(ctx, append(args, "-w", "-emit-hlfir"), source)
+	for _, m := range wrappedResult.FindAllStringSubmatch(earlier, -1) {
+		if !isReturnedCorrectly(m[1]) {
+			return fmt.Errorf("the bind(c) function %s cannot return a derived type with one component: return that component", m[2])
+		}
+	}
+	return err
+}
