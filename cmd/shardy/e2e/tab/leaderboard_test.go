@@ -20,7 +20,7 @@ func saveName(tab *browsertest.Tab, name, wantStatus string) {
 	tab.Helper()
 	browsertest.Say[string](tab, fmt.Sprintf(`document.getElementById("display-name").value = %q`, name))
 	tab.Do(chromedp.Click("#save-name"))
-	tab.Await(fmt.Sprintf(`new RegExp(%q).test(document.getElementById("name-status").textContent)`, wantStatus))
+	tab.Await(fmt.Sprintf(`document.getElementById("name-status").textContent.includes(%q)`, wantStatus))
 }
 
 // TestLeaderboard follows the work of a tab and a native worker through its reuse under another title, a hidden name,
@@ -35,7 +35,9 @@ func TestLeaderboard(t *testing.T) {
 	awaitState(tab, "Ready")
 	saveName(tab, "a\u202eb", "invisible")
 	saveName(tab, "علی\u200cرضا", "saved")
-	saveName(tab, "<i>Tab", "saved|next connects") // The tab may still be reconnecting with the previous name.
+	s.AwaitListed("علی", "worker", "list") // The tab reconnects to send a name.
+	awaitState(tab, "Ready")
+	saveName(tab, "<i>Tab", "saved")
 
 	run := s.NewMarkedRun(site.Rand(t), "--title", "First")
 	s.RunMarked(run)
