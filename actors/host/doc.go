@@ -103,9 +103,8 @@
 // long task does not reuse the results of a shorter time limit, and a completed pipeline cannot be resumed. A repeated
 // command that reaches an old member starts a second pipeline. A deleted dead letter is not discarded. A slot
 // does not wait for a worker that has saved its task, and a run always waits for its first check. A chunk that gets
-// more memory starts again. Inputs and output limits above 64 MiB and shared data above 1 GiB are refused,
-// states stay small, and replicas do not
-// share an upload.
+// more memory starts again. Inputs and output limits above 64 MiB and shared data above 1 GiB are refused, states
+// stay small, and replicas do not share an upload.
 //
 // Below version 7, claims of fuel are not checked. A lean member reuses verdicts only once it and a full member are
 // upgraded. Long tasks run whole with a warning, and a stated segment length is refused.

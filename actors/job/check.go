@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/actors/verification/quorum"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -34,8 +35,8 @@ const (
 	MaxMemory     = uint64(1) << 32 // the address space of a 32-bit module
 	MaxOutput     = uint64(1) << 40
 
-	MaxShared      = 224             // number of shared blobs
-	MaxSharedBytes = uint64(3) << 30 // total size of the shared blobs, which are all loaded into the module's memory
+	MaxShared      = 224                      // number of shared blobs
+	MaxSharedBytes = uint64(blocks.MaxShared) // total size of the shared blobs, which are all loaded into the module's memory
 )
 
 // SpecError describes an invalid field of a job's spec. It wraps [ErrInvalid].

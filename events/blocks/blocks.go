@@ -28,6 +28,8 @@ const (
 	Threshold = 16 << 20
 	// MaxWhole is the largest input or output of a worker that does not support blocks.
 	MaxWhole = 64 << 20
+	// MaxShared is the largest total size of a job's shared data.
+	MaxShared = 3 << 30
 	// MaxSmallShared and MaxSmallSharedBlobs limit the shared data for the workers and members that do not support blocks.
 	MaxSmallShared      = 1 << 30
 	MaxSmallSharedBlobs = 64

@@ -231,11 +231,6 @@ func (cs *contentStore) mayReadModule(ctx context.Context, c *caller, sum [32]by
 	return false
 }
 
-// checkTrialData refuses shared data for a trial that is too large, or that the caller has not uploaded.
-func (cs *contentStore) checkTrialData(ctx context.Context, shared []*eventv1.BlobRef) error {
-	return cs.checkShared(ctx, callerOf(ctx).owner, shared)
-}
-
 // readParts yields the contents of blobs in order, in parts.
 func (cs *contentStore) readParts(ctx context.Context, refs []*eventv1.BlobRef) iter.Seq2[[]byte, error] {
 	stopped := errors.New("the reader has stopped")

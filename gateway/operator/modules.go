@@ -101,7 +101,7 @@ func (svc *moduleService) admitModule(
 	case req.Reviewed && !callerOf(ctx).Is(access.Admin):
 		return nil, errRole
 	}
-	err := svc.content.checkTrialData(ctx, req.Shared)
+	err := svc.content.checkShared(ctx, callerOf(ctx).owner, req.Shared)
 	if err != nil {
 		return nil, err
 	}

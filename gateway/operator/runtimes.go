@@ -222,7 +222,7 @@ func (svc *runtimeService) ResolveRuntime(
 		return nil, invalidField("program",
 			"may have only memory_bytes, data, output_files, keep_stderr and resumable; a job sends the other settings with its code")
 	}
-	if err := svc.content.checkTrialData(ctx, req.Shared); err != nil {
+	if err := svc.content.checkShared(ctx, callerOf(ctx).owner, req.Shared); err != nil {
 		return nil, err
 	}
 	r, err := svc.findRuntime(ctx, req.Name)

@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/native"
 )
 
@@ -100,7 +101,7 @@ type Task struct {
 
 // MaxShared is the maximum size of shared data, in bytes. The module's memory must be larger than
 // its shared data.
-const MaxShared = 3072 * mebibyte
+const MaxShared = blocks.MaxShared
 
 // Shared is data that many tasks have in common.
 type Shared struct {

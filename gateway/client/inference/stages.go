@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/plan"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
+	"github.com/shardy-network/orchestrator/events/blocks"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 )
 
@@ -22,10 +23,11 @@ const (
 	DefaultJobMemory = 512 << 20 // a worker's default memory limit; larger networks are split into stages
 	minJobMemory     = 16 << 20  // the lowest --memory
 	maxJobMemory     = 2 << 30   // the highest for a network, which is the limit of its plan
-	maxStageWeights  = 1 << 30   // in bytes; the workers of all releases take that much
-	defaultMaxOutput = 16 << 20  // a job's output limit in bytes, unless --max-output raises it
-	minWorkerMemory  = 64 << 20  // every worker has this much
-	workerMaxOutput  = 64 << 20  // the highest --max-output that a worker accepts by default
+
+	maxStageWeights  = blocks.MaxSmallShared // in bytes; the workers of all releases take that much
+	defaultMaxOutput = 16 << 20              // a job's output limit in bytes, unless --max-output raises it
+	minWorkerMemory  = 64 << 20              // every worker has this much
+	workerMaxOutput  = 64 << 20              // the highest --max-output that a worker accepts by default
 )
 
 // A stage is a part of a network that fits in a job's memory. Most networks have only one.

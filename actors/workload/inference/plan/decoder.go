@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/gguf"
 	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
+	"github.com/shardy-network/orchestrator/actors/workload/wasm/link"
 )
 
 // The plan of a language model has one step, whose arguments are the struct Decoder of c/decoder.h. They have the addresses of the
@@ -22,8 +23,6 @@ const (
 	maxRows        = 64 // the positions of a prompt that are computed together
 	innerStepWords = 12 // the space for the steps that the interpreter writes
 	blockWords     = 18 // of 32 quantised activations
-
-	maxDecoderBytes = 3584 << 20 // the memory of the largest job
 )
 
 // A Decoder is a language model that has been checked. Its plans refer to the data of its file.
@@ -231,7 +230,7 @@ func (d *Decoder) Plan(cacheBytes int64) (*Plan, error) {
 	}
 	args = slices.Concat(args, words(at, d.positionWords()), d.layers)
 	total := at + align(int((cacheBytes+3)/4)) + slack
-	if int64(total)*4 > maxDecoderBytes {
+	if int64(total)*4 > link.MaxMemory {
 		return nil, &Error{Detail: fmt.Sprintf("the model needs %d MiB of memory, but a job has at most 3.5 GiB", total>>18)}
 	}
 

@@ -304,7 +304,7 @@ func (b *batchReader) readTokens(list jsontext.Value) (tokens []int32, err error
 
 func (b *batchReader) readChat(ctx context.Context, row *Row, body *object) error {
 	var list []jsontext.Value
-	var given variables
+	var given chat.Variables
 	var hasLogProbs bool
 	var alternatives, limit int
 	row.Call.IsChat = true

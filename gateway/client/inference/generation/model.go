@@ -2,7 +2,6 @@ package generation
 
 import (
 	"context"
-	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"strings"
@@ -81,19 +80,12 @@ func (m *Model) openTemplate() error {
 	return m.templateErr
 }
 
-// variables has the further values for a chat template. They stay in JSON, because a template prints 1 and 1.0 differently.
-type variables map[string]jsontext.Value
-
 // render returns the prompt for the next answer in a conversation.
-func (m *Model) render(ctx context.Context, messages []chat.Message, given variables) (string, error) {
+func (m *Model) render(ctx context.Context, messages []chat.Message, given chat.Variables) (string, error) {
 	if err := m.openTemplate(); err != nil {
 		return "", err
 	}
-	values := map[string]any{}
-	for name, value := range given {
-		values[name] = value
-	}
-	return m.template.Render(ctx, messages, values)
+	return m.template.Render(ctx, messages, given)
 }
 
 // encode returns the tokens of a prompt.

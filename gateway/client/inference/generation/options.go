@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/shardy-network/orchestrator/actors/workload/inference/interpreter"
+	"github.com/shardy-network/orchestrator/gateway/client/inference/internal/chat"
 	"github.com/shardy-network/orchestrator/gateway/client/submit"
 	"github.com/shardy-network/orchestrator/projections/tasktable"
 )
@@ -180,7 +181,7 @@ func (o *Options) validateChoices(f *submit.Request) error {
 	return nil
 }
 
-func (o *Options) variables() (given variables, err error) {
+func (o *Options) variables() (given chat.Variables, err error) {
 	if o.TemplateVariables != "" && json.Unmarshal([]byte(o.TemplateVariables), &given) != nil {
 		return nil, submit.Usagef(`--template-variables: want a JSON object, such as {"enable_thinking":false}`)
 	}

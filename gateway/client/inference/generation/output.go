@@ -92,11 +92,12 @@ func (m *Model) answer(request *interpreter.Request, result *interpreter.Result)
 	for _, token := range result.Generated {
 		tokens = append(tokens, token.ID)
 	}
-	end := m.stops.textBefore(tokens, request.Stop)
-	if result.Finish == interpreter.FinishEndToken {
-		tokens = tokens[:len(tokens)-1]
-	}
 	text := m.decode(tokens)
+	end := len(text)
+	if result.Finish == interpreter.FinishEndToken {
+		end -= len(m.piece(tokens[len(tokens)-1]))
+	}
+	text = m.stops.textBefore(text, tokens, request.Stop)
 	return text[:min(end, len(text))]
 }
 

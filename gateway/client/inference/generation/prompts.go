@@ -28,7 +28,7 @@ type prompter struct {
 	isChat          bool
 	hasSystem       bool
 	hasDefaultLimit bool
-	variables       variables
+	variables       chat.Variables
 
 	sources   []string // the values of the flags that may have placeholders
 	templates []sweep.Template

@@ -68,19 +68,18 @@ func (m stopMatcher) forJob(stops []string) ([]string, error) {
 	return all, nil
 }
 
-// textBefore returns the length of the tokens' text before the first of a job's stop strings, or the whole length.
-func (m stopMatcher) textBefore(tokens []int32, stops []string) int {
-	var marked, plain strings.Builder
+// textBefore returns the part of the tokens' text before the first of a job's stop strings, or all of it.
+func (m stopMatcher) textBefore(text string, tokens []int32, stops []string) string {
+	var marked strings.Builder
 	for _, id := range tokens {
 		marked.WriteString(m.pieces[id])
-		plain.WriteString(m.vocabulary.Pieces()[id])
 	}
 	length, left := 0, firstStop(marked.String(), stops)
 	for _, id := range tokens {
 		length += min(left, len(m.vocabulary.Pieces()[id]))
 		left -= min(left, len(m.pieces[id]))
 	}
-	return min(length, firstStop(plain.String(), stops))
+	return text[:min(length, firstStop(text, stops))]
 }
 
 // firstStop returns the position of the first stop string in a text, or its length.

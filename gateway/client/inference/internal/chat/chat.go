@@ -13,6 +13,7 @@ package chat
 import (
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"sync"
@@ -71,10 +72,12 @@ func (t *Template) start(ctx context.Context) error {
 	return nil
 }
 
-// Render returns the prompt that asks for the assistant's next message. The template receives the variables, such as
-// enable_thinking, in the form that JSON gives them, with the keys of objects in ascending order. The Template remains
-// usable after an error.
-func (t *Template) Render(ctx context.Context, messages []Message, variables map[string]any) (string, error) {
+// Variables has further values for a template, such as enable_thinking. They stay in JSON, because a template prints 1 and 1.0
+// differently.
+type Variables map[string]jsontext.Value
+
+// Render returns the prompt that asks for the assistant's next message. The Template remains usable after an error.
+func (t *Template) Render(ctx context.Context, messages []Message, variables Variables) (string, error) {
 	for _, name := range reservedVariables {
 		if _, ok := variables[name]; ok {
 			return "", fmt.Errorf("the chat template's variable %q cannot be set", name)

@@ -44,7 +44,7 @@ func checkError(t *testing.T, err error, want string) {
 // examples are rendered with exampleMessages. TestPromptsEqualJinja2 checks them against the reference.
 var examples = []struct {
 	name, source string
-	variables    map[string]any
+	variables    Variables
 	want         string
 }{
 	{
@@ -61,7 +61,7 @@ var examples = []struct {
 	{
 		name:      "variables",
 		source:    "{{ enable_thinking is false }} {{ n }} {{ x }} {{ object | tojson }}",
-		variables: map[string]any{"enable_thinking": false, "n": 3, "x": 0.5, "object": map[string]any{"b": nil, "a": []int{1}}},
+		variables: Variables{"enable_thinking": []byte("false"), "n": []byte("3"), "x": []byte("0.5"), "object": []byte(`{"a":[1],"b":null}`)},
 		want:      `True 3 0.5 {"a": [1], "b": null}`,
 	},
 	{
@@ -182,7 +182,7 @@ func TestContextStopsRendering(t *testing.T) {
 }
 
 func TestReservedVariablesAreRefused(t *testing.T) {
-	_, err := mustCompile(t, "").Render(t.Context(), nil, map[string]any{"add_generation_prompt": false})
+	_, err := mustCompile(t, "").Render(t.Context(), nil, Variables{"add_generation_prompt": []byte("false")})
 	checkError(t, err, `"add_generation_prompt" cannot be set`)
 }
 

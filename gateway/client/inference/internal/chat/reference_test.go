@@ -19,7 +19,7 @@ var moreTemplates = flag.String("templates", "", "compare the templates that mat
 type referenceCase struct {
 	Source    string
 	Messages  []Message
-	Variables map[string]any
+	Variables Variables
 }
 
 // realTemplates returns the files of the models' own templates. Those of Llama and Qwen come with the library.
@@ -44,7 +44,7 @@ func realTemplates(t *testing.T) (files []string) {
 func conversationsFor(source string) (cases []referenceCase) {
 	contents := []string{"Hello", "", " \n\u00a0é 🦙 'a' \"b\" \\n {{ x }}\r\n", "<think>\nhm\n</think>\n\nYes.", "<tool_response>1</tool_response>"}
 	orders := []string{"user", "system user", "user assistant user", "system user assistant", "user user system", "user assistant tool tool"}
-	settings := []map[string]any{nil, {"enable_thinking": false}, {"enable_thinking": true, "date_string": "1 May 2025"}}
+	settings := []Variables{nil, {"enable_thinking": []byte("false")}, {"enable_thinking": []byte("true"), "date_string": []byte(`"1 May 2025"`)}}
 	for first := range contents {
 		for _, order := range orders {
 			var messages []Message
