@@ -10,19 +10,18 @@ import (
 
 // This file refuses the sources that flang would compile wrongly, and without a message.
 
-// flang's preprocessor continues a long line in this way.
-const continuation = "&\n     &"
-
 // flang takes an unlimited line of fixed form for one of a million columns, and fills it with blanks if a literal continues on the
-// next line. gfortran adds none. The preprocessor shows those blanks as thousands of such lines.
-var paddedLiteral = strings.Repeat(strings.Repeat(" ", 66)+continuation, 1000)
+// next line. gfortran adds none.
+var paddedLiteral = strings.Repeat(" ", 66_000)
 
 // flang's scanner takes the end of an operator and the following digits for a real number. It then misses that they begin a
-// literal, such as 4_"Text" or 4HText, and converts it to lower case.
-var literalAfterOperator = regexp.MustCompile(`(?i)\.[a-z]+\.\d+(_["']|h)`)
+// literal, such as 4_"Text" or 4HText, and converts it to lower case. The group is such an operator. The other alternatives skip
+// quoted text.
+var literalAfterOperator = regexp.MustCompile(`'[^']*'|"[^"]*"|(\.[a-z]+\.)\d+(?:_["']|[hH])`)
 
 func (t Toolchain) refuseMisreadLiterals(ctx context.Context, args []string, source input) error {
-	text, err := t.readFlang(ctx, append(args, "-w", "-E"), source)
+	// This is the scanner's result, which has a statement on each line.
+	text, err := t.readFlang(ctx, append(args, "-w", "-E", "-fno-reformat"), source)
 	if err != nil {
 		return err
 	}
@@ -31,8 +30,13 @@ func (t Toolchain) refuseMisreadLiterals(ctx context.Context, args []string, sou
 		return fmt.Errorf("%s: a literal continues on the next line, and with -ffixed-line-length-none flang would fill the rest of "+
 			"its first line with blanks: write it as two literals, joined with //", source.word)
 	}
-	if m := literalAfterOperator.FindString(strings.ReplaceAll(text, continuation, "")); m != "" {
-		return fmt.Errorf("%s: flang would convert the literal in %s... to lower case: put it in parentheses", source.word, m)
+	for statement := range strings.Lines(text) {
+		for _, m := range literalAfterOperator.FindAllStringSubmatch(statement, -1) {
+			if m[1] != "" {
+				return fmt.Errorf("%s: flang may convert the literal after %s to lower case in %.120q: put it in parentheses",
+					source.word, m[1], strings.TrimSpace(statement))
+			}
+		}
 	}
 	return nil
 }

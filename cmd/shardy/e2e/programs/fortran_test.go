@@ -245,7 +245,7 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 			"function f cannot return",
 		},
 		"lowercase":  {"character(4) :: s = 'Text'\nprint *, s.ne.1_'Text'", "put it in parentheses"},
-		"hollerith":  {"character(4) :: s = 'Text'\nprint *, s.EQ.4HText", ".EQ.4H... to lower case"},
+		"hollerith":  {"character(4) :: s = 'Text'\nprint *, s.EQ.4HText", "after .eq. to lower case"},
 		"digits":     {"character(200) :: s = repeat('1', 200)\nread (s, *, round='up') x", "only be read with ROUND='nearest'"},
 		"undeclared": {"implicit none\nprint *, iargc()", "declare it like an external function"},
 		"conversion": {"implicit none\nprint *, int8(1)", "write int(x, 8)"},
@@ -281,8 +281,7 @@ func TestContinuedLiteralIsNotPaddedSilently(t *testing.T) {
 func TestPipedSourceIsCheckedLikeAFile(t *testing.T) {
 	needTools(t)
 	for want, source := range map[string]string{
-		// The preprocessor continues this line within the operator.
-		"put it in parentheses": "character(4) s\nprint *, " + strings.Repeat("1 + ", 12) + "123, s.ne.1_'Text'\nend",
+		"put it in parentheses": "character(4) s\nprint *, s.ne.&\n&1_'Text'\nend",
 		"function f cannot return": "module m\ntype, bind(c) :: t\nreal x\nend type\ncontains\n" +
 			"type(t) function f() bind(c)\nf%x = 1\nend\nend",
 	} {

@@ -15,6 +15,7 @@ C     OLD FORTRAN WITH GFORTRAN'S EXTENSIONS.
   100 FORMAT (7H CALLS , I9, 1PD20.11, 1X, A)
       CALL WORDS(2HAb, 5HFive!)
       CALL WORDS(4HFull, 8HTwo full)
+      PRINT *, 'air.sfc.6hourly', "out.run.01_", 'A'.NE.(1_'a')
       CALL KEEP(1)
       CALL KEEP(2)
       X = RAND()
