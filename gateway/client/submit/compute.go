@@ -490,6 +490,9 @@ func (c *computation) explain(ctx context.Context, err error) {
 		download := c.attachCommand()
 		if download == "" && c.output == nil { // The pipeline's own output is not what the user asked for.
 			download = "repeat this command"
+			if c.req.RequestID == "" && !c.choice.shared { // The command would not find this pipeline by itself.
+				download += " with --request-id " + c.choice.id
+			}
 		}
 		reportStillRunning(ws, id, download)
 	}

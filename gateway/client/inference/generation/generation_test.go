@@ -230,6 +230,11 @@ func TestFieldWithAnUnusualNameMustExist(t *testing.T) {
 	c.options.Prompt = "{id} {why?}"
 	_, err := c.read(t, newTestModel(t))
 	checkContains(t, fmt.Sprint(err), `has the field "why?" of the prompt, but the first object lacks it`)
+	c.content = `{"id":1}` + "\n" + `{"id":2,"why":"a"}`
+	c.options.Prompt = "{id} {{why}}"
+	if rows, _ := c.requests(t, newTestModel(t)); len(rows.Valid) != 2 {
+		t.Errorf("with doubled braces, the rows %v are valid", rows.Valid)
+	}
 }
 
 func TestRowThatExceedsAJobsFuelFailsAlone(t *testing.T) {

@@ -74,9 +74,15 @@ func (p *prompter) placeholders() (names []string) {
 	return names
 }
 
-// mentions reports whether a flag has a name in braces.
+// mentions reports whether a flag would have a placeholder for a further column.
 func (p *prompter) mentions(name string) bool {
-	return slices.ContainsFunc(p.sources, func(source string) bool { return strings.Contains(source, "{"+name+"}") })
+	return slices.ContainsFunc(p.sources, func(source string) bool {
+		if !strings.Contains(source, "{"+name+"}") {
+			return false
+		}
+		template, err := sweep.ParseTemplate(source, slices.Concat(p.columns, []string{name}))
+		return err != nil || template.Uses(len(p.columns))
+	})
 }
 
 // parse prepares the templates for a table with the given columns.
