@@ -106,7 +106,7 @@ func (r failureReport) printRemedy(repeating *operatorv1.FailedChunk, limit rais
 		if others && r.mayOmit(repeating) {
 			ws.Logf("to omit the failed chunks, and keep the progress of the others: %s", r.omitCommand())
 		}
-		ws.Logf("after you have mended the input, run %s; verified chunks are reused", r.again)
+		ws.Logf("after you have corrected the input or the program, run %s; verified chunks are reused", r.again)
 	}
 }
 
