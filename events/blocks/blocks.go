@@ -30,8 +30,9 @@ const (
 	MaxWhole = 64 << 20
 	// MaxShared is the largest total size of a job's shared data.
 	MaxShared = 3 << 30
-	// MaxSmallShared and MaxSmallSharedBlobs limit the shared data for the workers and members that do not support blocks.
-	MaxSmallShared      = 1 << 30
+	// MaxSmallShared limits the shared data for the workers and members that do not support blocks.
+	MaxSmallShared = 1 << 30
+	// MaxSmallSharedBlobs limits the number of its blobs for such members.
 	MaxSmallSharedBlobs = 64
 	// MaxBytes is the size of the largest content. It is the address space of a module.
 	MaxBytes = 4 << 30

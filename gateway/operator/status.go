@@ -42,6 +42,7 @@ type systemService struct {
 	rules        func() uint32                                                    // may be nil
 	policies     *policyCache
 	storesBlocks bool
+	maxShared    uint64 // see Config.MaxSharedBytes
 }
 
 func newSystemService(c *components) *systemService {
@@ -54,6 +55,7 @@ func newSystemService(c *components) *systemService {
 		rules:        c.deps.Rules,
 		policies:     c.policies,
 		storesBlocks: storesBlocks,
+		maxShared:    c.cfg.MaxSharedBytes,
 	}
 }
 
@@ -77,6 +79,7 @@ func (svc *systemService) GetStatus(
 		res.MaxPipelineChunks = pipeline.MaxStageChunks
 	}
 	res.Blocks = svc.storesBlocks && svc.rules() >= blocks.Rules
+	res.MaxSharedBytes = svc.maxShared
 	restrictHistory(res.History, callerOf(ctx))
 	if c := callerOf(ctx); c.Is(access.Client) {
 		return res, svc.restrictStatus(ctx, res, c.Tenants)

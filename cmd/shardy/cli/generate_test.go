@@ -52,18 +52,41 @@ func TestGenerateRefusesBeforeAnyUpload(t *testing.T) {
 
 func TestGenerateAdvisesToRepeatItAfterATimeout(t *testing.T) {
 	soaktest.SkipShort(t)
-	s := newScript(t)
-	s.write("m.gguf", languageModel().Bytes())
-	s.world.Do(operatortest.Hold)
-	ctx := manualDeadline{context.Background(), make(chan struct{})}
-	expire := sync.OnceFunc(func() { close(ctx.expired) })
-	defer expire()
-	out, code := s.start(ctx, "generate", s.path("m.gguf"), "--prompt", "a", "--max-tokens", "2")
-	eventually(t, "the command waits for a worker", func() bool { return strings.Contains(out.String(), "being computed") })
-	expire()
-	if got := <-code; got != core.ExitTimeout || !strings.Contains(out.String(), "get its output:  repeat this command") {
-		t.Errorf("exit code %d\n%s", got, out)
+	for _, flag := range []string{"--seed=1", "--no-reuse"} {
+		t.Run(flag, func(t *testing.T) {
+			s := newScript(t)
+			s.write("m.gguf", languageModel().Bytes())
+			s.world.Do(operatortest.Hold)
+			runUntilTimeout := func(flags ...string) (advice []string) {
+				ctx := manualDeadline{context.Background(), make(chan struct{})}
+				expire := sync.OnceFunc(func() { close(ctx.expired) })
+				defer expire()
+				out, code := s.start(ctx, append([]string{"generate", s.path("m.gguf"), "--prompt", "a", "--max-tokens", "2", flag}, flags...)...)
+				eventually(t, "the command waits for a worker", func() bool { return strings.Contains(out.String(), "being computed") })
+				expire()
+				got := <-code
+				m := regexp.MustCompile(`get its output:  repeat this command(?: with (.*))?`).FindStringSubmatch(out.String())
+				if got != core.ExitTimeout || m == nil {
+					t.Fatalf("exit code %d\n%s", got, out)
+				}
+				return strings.Fields(m[1])
+			}
+			runUntilTimeout(runUntilTimeout()...)
+			if s.check("pipeline list --json", core.ExitOK, ""); strings.Count(s.out, `"id"`) != 1 {
+				t.Errorf("want one pipeline: %s", s.out)
+			}
+		})
 	}
+}
+
+func TestTooMuchSharedDataIsRefusedBeforeItsUpload(t *testing.T) {
+	s := newScript(t)
+	config := scriptConfig()
+	config.MaxSharedBytes = 1 << 20
+	s.env["SHARDY_ADDRESS"] = operatortest.Start(t, config).URL
+	s.write("in.txt", []byte("a"))
+	s.write("weights", make([]byte, 4<<20))
+	s.check("run program.wasm --input in.txt --data w=weights", core.ExitRefused, "it has 4.0 MiB, but this orchestrator accepts 1.0 MiB")
 }
 
 func TestGenerateWarnsOfTheApostrophesOfItsOwnTable(t *testing.T) {

@@ -177,7 +177,7 @@ func (s *script) template(ctx context.Context, ws *Workspace, api *Remote) (_ *e
 	}
 	s.compiled = len(bytecode) > 0
 	packages := append(pythonjob.Encode(s.packages), bytecode...)
-	request.Shared, err = Upload(ctx, api, &f.SharedData)
+	request.Shared, err = uploadShared(ctx, api, &f.SharedData)
 	if err != nil {
 		return nil, 0, fmt.Errorf("shared data: %w", err)
 	}

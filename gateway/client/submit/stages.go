@@ -140,7 +140,7 @@ func admitWork(ctx context.Context, ws *Workspace, api *Remote, file string, req
 	if work, err = options.jobSpec(nil); err != nil {
 		return nil, nil, err
 	}
-	work.Shared, err = Upload(ctx, api, shared)
+	work.Shared, err = uploadShared(ctx, api, shared)
 	if err != nil {
 		return nil, nil, fmt.Errorf("shared data: %w", err)
 	}

@@ -6303,6 +6303,7 @@ type GetStatusResponse struct {
 	Blocks bool `protobuf:"varint,50,opt,name=blocks,proto3" json:"blocks,omitempty"`
 	// The most memory that workers of two networks offer, as a vote needs. It is 0 in a cluster, and if there are none.
 	VoteMemoryBytes uint64 `protobuf:"varint,51,opt,name=vote_memory_bytes,json=voteMemoryBytes,proto3" json:"vote_memory_bytes,omitempty"`
+	MaxSharedBytes  uint64 `protobuf:"varint,52,opt,name=max_shared_bytes,json=maxSharedBytes,proto3" json:"max_shared_bytes,omitempty"` // The most shared data of a job that this process accepts. It is 0 in earlier releases.
 	// When and by whom the deployment was last restored from a backup, and what was lost. It is empty if the
 	// deployment was never restored.
 	Restored string `protobuf:"bytes,125,opt,name=restored,proto3" json:"restored,omitempty"`
@@ -6480,6 +6481,13 @@ func (x *GetStatusResponse) GetBlocks() bool {
 func (x *GetStatusResponse) GetVoteMemoryBytes() uint64 {
 	if x != nil {
 		return x.VoteMemoryBytes
+	}
+	return 0
+}
+
+func (x *GetStatusResponse) GetMaxSharedBytes() uint64 {
+	if x != nil {
+		return x.MaxSharedBytes
 	}
 	return 0
 }
@@ -7674,7 +7682,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.shardy.operator.v1.EventR\x06events\x12\x12\n" +
 	"\x04live\x18\x02 \x01(\bR\x04live\"\x12\n" +
-	"\x10GetStatusRequest\"\xf1\a\n" +
+	"\x10GetStatusRequest\"\x9b\b\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
@@ -7700,7 +7708,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"lagSeconds\x12)\n" +
 	"\x10checkpoint_error\x18  \x01(\tR\x0fcheckpointError\x12\x16\n" +
 	"\x06blocks\x182 \x01(\bR\x06blocks\x12*\n" +
-	"\x11vote_memory_bytes\x183 \x01(\x04R\x0fvoteMemoryBytes\x12\x1a\n" +
+	"\x11vote_memory_bytes\x183 \x01(\x04R\x0fvoteMemoryBytes\x12(\n" +
+	"\x10max_shared_bytes\x184 \x01(\x04R\x0emaxSharedBytes\x12\x1a\n" +
 	"\brestored\x18} \x01(\tR\brestored\x12\x1c\n" +
 	"\tdisk_full\x18\x8c\x01 \x01(\tR\bdiskFull\x12$\n" +
 	"\rdisk_forecast\x18\x8d\x01 \x01(\tR\fdiskForecast\x125\n" +
