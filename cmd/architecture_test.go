@@ -332,23 +332,6 @@ func checkLogLoop(t *testing.T, s source, loop *ast.RangeStmt) {
 	}
 }
 
-// TestBubblesUseBubbletest checks that no test can crash the race detector with a timer that is
-// already due.
-func TestBubblesUseBubbletest(t *testing.T) {
-	for _, s := range sources(t) {
-		if s.dir == "events/bubbletest" {
-			continue
-		}
-		for n := range ast.Preorder(s.ast) {
-			if sel, ok := n.(*ast.SelectorExpr); ok && sel.Sel.Name == "Test" {
-				if pkg, ok := sel.X.(*ast.Ident); ok && pkg.Name == "synctest" {
-					t.Errorf("%s uses synctest.Test; use bubbletest.Run", s.file)
-				}
-			}
-		}
-	}
-}
-
 // TestPackageLayout checks that every package has exactly one package comment and a specific name,
 // that no source file is too long, and that the repository root contains only the expected entries.
 func TestPackageLayout(t *testing.T) {

@@ -18,7 +18,7 @@
 //     blobs that list chunks.
 //   - logread has the loops that derive state from the log, saved stores that state, and fanout shares one tail.
 //   - durable replaces files atomically, and diskspace keeps a reserve on the disks.
-//   - phrase, safetext, version, ctxtime and cputime are small libraries, and soaktest and bubbletest support tests.
+//   - phrase, safetext, version, ctxtime and cputime are small libraries, and soaktest supports tests.
 //     They are here because every layer may import this one.
 //
 // This is one of the four packages that other programs should use: gateway/client calls the API, gateway/agent embeds a

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -43,7 +43,7 @@ func (r *rig) feed(t *testing.T, a *agent.Agent, name string, n int, input []byt
 
 func TestCreditsCoverTheRoundTrip(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, runner := newPipeRig(t, withoutTrials), newTimedRunner(2*time.Millisecond)
 		a := (&link{delay: 65 * time.Millisecond}).startAgent(t, r, func(c *agent.Config) { c.Runner = runner })
 		if took := r.feed(t, a, "tiny", 500, []byte("input")); took > 1400*time.Millisecond {
@@ -83,7 +83,7 @@ func TestIdleAgentReturnsToInitialCredits(t *testing.T) {
 		"fixed prefetch": {takes: 10 * time.Millisecond, prefetch: 2, busy: 8},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newPipeRig(t, nil)
 				a := new(link).startAgent(t, r, func(cfg *agent.Config) {
 					cfg.Runner, cfg.Runners, cfg.Prefetch = newTimedRunner(c.takes), 4, c.prefetch
@@ -116,7 +116,7 @@ func TestLongQueueIsTakenBackWhenCreditsStayLow(t *testing.T) {
 		"lower and paused": {[]uint32{3, 0}, 40},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newPipeRig(t, withoutTrials)
 				r.host.executionTimeout = time.Minute
 				w, _ := r.join(t, nil)
@@ -151,7 +151,7 @@ func TestOutageOfTheLogTakesNoTasksBack(t *testing.T) {
 	t.Parallel()
 	for _, outage := range []time.Duration{300 * time.Millisecond, 1900 * time.Millisecond, 8 * time.Second} {
 		t.Run(outage.String(), func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r, input := newPipeRig(t, withoutTrials), make([]byte, 2048)
 				r.host.executionTimeout = time.Minute
 				a := new(link).startAgent(t, r, func(c *agent.Config) { c.Runner = newTimedRunner(2 * time.Millisecond) })
@@ -180,7 +180,7 @@ func TestOutageOfTheLogTakesNoTasksBack(t *testing.T) {
 
 func TestHandshakeDuringAnOutageCollectsNoLongQueue(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, withoutTrials)
 		r.host.unavailable.Store(true)
 		time.AfterFunc(4*time.Second, func() { r.host.unavailable.Store(false) })
@@ -191,7 +191,7 @@ func TestHandshakeDuringAnOutageCollectsNoLongQueue(t *testing.T) {
 
 func TestCreditsCoverAVeryLongRoundTrip(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 			withoutTrials(c, d)
 			// At this distance the worker measures below its claim. Without demand, rechecks would pause it.
@@ -207,7 +207,7 @@ func TestCreditsCoverAVeryLongRoundTrip(t *testing.T) {
 
 func TestQueueTimeNeedsAnEarlierResult(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		task, input := w.assign("job", r.spec(t, []byte("input")))
@@ -237,7 +237,7 @@ func (f runnerFunc) Run(ctx context.Context, t agent.Task) (agent.Result, error)
 func TestAgentSendsMoreResultsThanItsConnectionQueues(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, output := newPipeRig(t, nil), make([]byte, 12<<20)
 		a := (&link{delay: time.Millisecond}).startAgent(t, r, func(c *agent.Config) {
 			c.Prefetch, c.Runner = 4, runnerFunc(func(agent.Task) (agent.Result, error) {
@@ -253,7 +253,7 @@ func TestAgentSendsMoreResultsThanItsConnectionQueues(t *testing.T) {
 
 func TestAgentReportsTaskThatFailsDuringHandshake(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, l, fail := newPipeRig(t, nil), &link{delay: 50 * time.Millisecond}, make(chan struct{})
 		a := l.startAgent(t, r, func(c *agent.Config) {
 			c.Runner = runnerFunc(func(agent.Task) (agent.Result, error) { <-fail; return agent.Result{}, errors.New("no memory") })
@@ -273,7 +273,7 @@ func TestAgentReportsTaskThatFailsDuringHandshake(t *testing.T) {
 func TestAgentWaitsWhileItHoldsLargeOutputs(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, l, large := newPipeRig(t, withoutTrials), &link{delay: time.Millisecond}, make([]byte, 8<<20)
 		var produced atomic.Int64
 		a := l.startAgent(t, r, func(c *agent.Config) {

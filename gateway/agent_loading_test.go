@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -50,7 +49,7 @@ func TestModuleLoadOutlivesItsTask(t *testing.T) {
 	t.Parallel()
 	for name, overlap := range map[string]bool{"later task": false, "waiting task": true} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newPipeRig(t, nil)
 				runner := &slowCompiler{benchmark: r.challenges.module}
 				a := new(link).startAgent(t, r, func(c *agent.Config) { c.Runner, c.Runners = runner, 2 })
@@ -75,7 +74,7 @@ func TestModuleLoadOutlivesItsTask(t *testing.T) {
 
 func TestAbandonedLoadsAreFewAndEndWithTheAgent(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		runner := &slowCompiler{benchmark: r.challenges.module}
 		key, _, stop := startAgent(t, r, func(c *agent.Config) {
@@ -101,7 +100,7 @@ func TestAbandonedLoadsAreFewAndEndWithTheAgent(t *testing.T) {
 
 func TestStalledModuleDownloadFails(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		a := new(link).startAgent(t, r, nil)
 		sum := r.spec(t, []byte("stalls")).GetInput().GetSha256()

@@ -3,10 +3,10 @@ package gateway_test
 import (
 	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -39,7 +39,7 @@ func TestPausedAgentKeepsItsTaskOrHandsItBack(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newPipeRig(t, nil)
 				r.host.executionTimeout = c.timeLimit
 				runner := &reverseRunner{hold: make(chan struct{}), began: make(chan string, 2)}
@@ -80,7 +80,7 @@ func TestPausedAgentKeepsItsTaskOrHandsItBack(t *testing.T) {
 
 func TestThrottledAgentDeclaresItsShareAndHandsBackOnlyTheLateTask(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		r.host.executionTimeout = time.Minute
 		runner := &reverseRunner{hold: make(chan struct{}), began: make(chan string, 2)}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -42,7 +41,7 @@ func TestWokenAgentContinuesItsRunAsTheNewAttempt(t *testing.T) {
 		"another input": {slot: 1, input: "other", runs: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = time.Millisecond })
 				hold := make(chan struct{})
 				runner := &runCounter{Runner: &reverseRunner{hold: hold}}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -107,7 +106,7 @@ func (r *rig) startSlowTasks(t *testing.T, n, size int) map[string][]byte {
 
 func TestSlowWorkersShareOneBudget(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const workers, size = 8, 900_000
 		r, store := newBudgetRig(t, 0, nil)
 		fast := new(link).startAgent(t, r, nil)
@@ -136,7 +135,7 @@ func TestSlowWorkersShareOneBudget(t *testing.T) {
 
 func TestDroppedUploadsAreRepeated(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, _ := newBudgetRig(t, 1<<20, nil)
 		for job, input := range r.startSlowTasks(t, 4, 900_000) {
 			r.expectReversed(t, job, input)
@@ -149,7 +148,7 @@ func TestDroppedUploadsAreRepeated(t *testing.T) {
 
 func TestResultThatNeverFitsIsNotTheWorkersFault(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, _ := newBudgetRig(t, 0, func(d *gateway.Deps) { d.SpareDisk = func() int64 { return 0 } })
 		l := new(link)
 		a := l.startAgent(t, r, nil)
@@ -161,7 +160,7 @@ func TestResultThatNeverFitsIsNotTheWorkersFault(t *testing.T) {
 
 func TestStreamedInputAndSpooledResultResume(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, store := newBudgetRig(t, 0, nil)
 		l := &link{delay: 20 * time.Millisecond}
 		a := l.startAgent(t, r, nil)
@@ -198,7 +197,7 @@ func TestFailureOfAStreamedInputIsNotTheWorkers(t *testing.T) {
 		"damage":    {lastByte: fail(events.ErrCorruptBlob), streams: 100, want: eventv1.StripReason_STRIP_REASON_CONTENT_LOST},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r, store := newBudgetRig(t, 0, nil)
 				store.lastByte = func(ctx context.Context) error {
 					if store.opened.Load() > c.streams {
@@ -220,7 +219,7 @@ func TestFailureOfAStreamedInputIsNotTheWorkers(t *testing.T) {
 
 func TestInventedTasksTakeLittleMemory(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, _ := newBudgetRig(t, 0, func(d *gateway.Deps) { d.Elsewhere = noRemoteTasks })
 		var tokens []uint64
 		for token := range uint64(100) {
@@ -241,7 +240,7 @@ func TestInventedTasksTakeLittleMemory(t *testing.T) {
 
 func TestResultWithoutATaskTakesNoSpace(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, _ := newBudgetRig(t, 0, nil)
 		l := new(link)
 		r.dialer = l.dialer(t, r)
@@ -263,7 +262,7 @@ func TestResultWithoutATaskTakesNoSpace(t *testing.T) {
 
 func TestLargeUnclaimedResultWaitsInAFile(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, _ := newBudgetRig(t, 0, func(d *gateway.Deps) { d.Elsewhere = noRemoteTasks })
 		public, key, _ := ed25519.GenerateKey(nil)
 		spec, output := r.spec(t, []byte("a")), bytes.Repeat([]byte("output"), 100_000)

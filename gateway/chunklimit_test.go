@@ -2,9 +2,9 @@ package gateway_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -19,7 +19,7 @@ func TestBandwidthLimitsOnlyChunksAbove16MiB(t *testing.T) {
 		{4 * mib, 0, 64 * mib},
 		{100 << 10, 2 * mib, 2 * mib},
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := newPipeRig(t, func(cfg *gateway.Config, d *gateway.Deps) {
 				p := d.Admission()
 				cfg.MaxFrame, p.MaxChunkBytes = 64*mib, 64*mib

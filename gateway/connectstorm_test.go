@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -25,7 +24,7 @@ func (overloadedHost) Do(ctx context.Context, _ actors.Address, _ *eventv1.Comma
 
 func TestConnectionsAreRefusedWhileManyHandshakesWaitForTheHost(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, key, _ := ed25519.GenerateKey(nil)
 		cfg, err := Config{Key: key, GroupKey: make([]byte, 16)}.withDefaults()
 		if err != nil {

@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -14,7 +13,7 @@ import (
 
 func TestSilentNewcomersDelayNobody(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		for range 30 {
 			r.introduce(t, honestProfile())
@@ -30,7 +29,7 @@ func TestSilentNewcomersDelayNobody(t *testing.T) {
 
 func TestWorkerBeyondTheBudgetStartsInTheFirstTier(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.Benchmark.Parallel = 1 })
 		r.introduce(t, honestProfile()).answerChallenges(rightAnswer)
 		before := r.challenges.n.Load()
@@ -49,7 +48,7 @@ func TestWorkerBeyondTheBudgetStartsInTheFirstTier(t *testing.T) {
 
 func TestRecheckInALargeFleetWaitsForTheFirstTask(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) { d.Orchestrator = weighingHost{d.Orchestrator.(*fakeHost)} })
 		profile := honestProfile()
 		profile.Cores = 1
@@ -73,7 +72,7 @@ func (c blockedChallenges) Take(ctx context.Context, _ eventv1.ChallengeKind, _ 
 
 func TestDepartedWorkerStopsWaitingForAChallenge(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		abandoned := make(blockedChallenges)
 		r := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) { d.Challenges = abandoned })
 		w := r.introduce(t, honestProfile())
@@ -89,7 +88,7 @@ func TestDepartedWorkerStopsWaitingForAChallenge(t *testing.T) {
 
 func TestWorkerIsAdmittedSoonAfterItsMachineWasBusy(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		free := time.Now().Add(130 * time.Second)
 		m := r.introduce(t, honestProfile()).answerChallenges(func(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -62,7 +61,7 @@ func TestResumedTaskSurvivesTheRecallOfItsStrip(t *testing.T) {
 		"timeout":        {next: "not returned in time"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = time.Millisecond })
 				second := r
 				if c.moves {
@@ -100,7 +99,7 @@ func TestResumedTaskSurvivesTheRecallOfItsStrip(t *testing.T) {
 
 func TestTaskThatWasSentAgainIsRecalledForAnAbsence(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		r.gw.Restore(actors.Task{Job: "job", Worker: w.public(), Token: 1, Spec: r.spec(t, []byte("a")), Acked: true})
@@ -142,7 +141,7 @@ func TestResultAfterATimeoutIsAcceptedInTheSameSession(t *testing.T) {
 
 func TestResumedLapsedTaskIsRecalledAfterItsTimeLimit(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) {
 			c.DropGrace = time.Millisecond
 			c.SettleTimeout = time.Second
@@ -171,7 +170,7 @@ func TestLapsedTasksDoNotDelayABenchmarkForEver(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []string{"recheck", "expiry"} {
 		t.Run(cause, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 					c.DropGrace = time.Millisecond
 					c.SettleTimeout = 4 * time.Second

@@ -9,9 +9,9 @@ import (
 	"net/http/httptest"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -43,7 +43,7 @@ func TestModuleDownloadExtendsDeadlinesWithinLimits(t *testing.T) {
 		"another address": {rate: 20 << 10, address: "192.0.2.1:1", most: 11 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newTimedRig(t)
 				w, _ := r.join(t, nil)
 				spec := r.spec(t, []byte("a"))
@@ -82,7 +82,7 @@ func TestModuleDownloadExtendsDeadlinesWithinLimits(t *testing.T) {
 // The task of the large module is first extended for the small one, which allows for only 64 s.
 func TestLargerModuleExtendsDeadlinesFurther(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newTimedRig(t)
 		w, _ := r.join(t, nil)
 		sizes := []int{1 << 20, 4 << 20}

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -35,7 +34,7 @@ func (r *rig) expectTimeouts(t *testing.T, want int) {
 
 func TestFalseDownloadReportsGainLimitedTime(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newTimedRig(t)
 		w, _ := r.join(t, nil)
 		m, _ := w.assign("job", r.sharedSpec(t))
@@ -60,7 +59,7 @@ func TestFalseDownloadReportsGainLimitedTime(t *testing.T) {
 // The gateway does not see this download, which takes 50 s. The task has 10 s.
 func TestWorkerReportsItsDownload(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newTimedRig(t)
 		spec := r.sharedSpec(t)
 		r.mux.HandleFunc(fmt.Sprintf("GET /blob/%x", spec.Shared[0].Sha256), func(w http.ResponseWriter, _ *http.Request) {
@@ -103,7 +102,7 @@ func (l sharedLink) Write(p []byte) (int, error) {
 // longer than its own download may take.
 func TestQueuedDownloadCostsNoAttempt(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newTimedRig(t)
 		w, _ := r.join(t, nil)
 		spec := r.sharedSpec(t)

@@ -2,9 +2,9 @@ package gateway_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -44,7 +44,7 @@ func TestGPUFailureDoesNotPreventAdmission(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) {
 					if c.Benchmark.Pause = time.Millisecond; name == "late" {
 						c.Benchmark.PrepareTimeout = 2 * time.Second

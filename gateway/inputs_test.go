@@ -10,7 +10,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -37,7 +36,7 @@ func (b *countingBlobs) PutBlob(ctx context.Context, content events.Blob) (*even
 
 func TestReplicasShareOneReadAndResultsAreHashedOnce(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		store := new(countingBlobs)
 		r := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) { store.Blobs, d.Blobs = d.Blobs, store })
 		a, _ := r.join(t, nil)
@@ -59,7 +58,7 @@ func TestReplicasShareOneReadAndResultsAreHashedOnce(t *testing.T) {
 // A worker ignores the cancellation of a task that it does not have, so it would run the task to its end.
 func TestTaskThatIsRecalledWhileItsInputIsReadIsNotSent(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) { d.Blobs = &countingBlobs{Blobs: d.Blobs} })
 		w, _ := r.join(t, nil)
 		r.gw.Restore(actors.Task{Job: "recalled", Worker: w.public(), Token: 1, Spec: r.spec(t, []byte("a")), Acked: true})

@@ -3,11 +3,11 @@ package gateway_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -15,7 +15,7 @@ import (
 
 func TestLargeMemoryIsProvenOnceAModuleNeedsIt(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.PingInterval = time.Hour })
 		p := honestProfile()
 		p.MaxAllocationBytes = 3584 << 20
@@ -40,7 +40,7 @@ func TestLargeMemoryIsProvenOnceAModuleNeedsIt(t *testing.T) {
 
 func TestLargeMemoryIsProvenForAWaitingJob(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var h *demandHost
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 			c.PingInterval = time.Hour
@@ -69,7 +69,7 @@ func (s sizeAsFuel) Take(ctx context.Context, kind eventv1.ChallengeKind, size u
 
 func TestMemoryIsProvenSoonAfterLongTasksHaveFreedIt(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var h *demandHost
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 			c.PingInterval = time.Hour

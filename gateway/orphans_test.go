@@ -9,10 +9,10 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -134,7 +134,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 // seconds, is cancelled and discarded.
 func TestUnclaimedOrphanIsCancelled(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := &instantHost{done: make(chan struct{}), gate: make(chan struct{})}
 		_, key, _ := ed25519.GenerateKey(nil)
 		gw, err := gateway.New(gateway.Config{Key: key, GroupKey: make([]byte, 16)}, gateway.Deps{

@@ -3,9 +3,9 @@ package gateway_test
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -14,7 +14,7 @@ import (
 // Workers are not blamed for silence or disconnection during a pause of the gateway's own process.
 func TestWorkersAreNotBlamedForProcessPause(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var paused atomic.Bool
 		paused.Store(true)
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {

@@ -8,13 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
 // This test is not parallel, because it counts the allocations of the whole process.
 func TestAnnouncedPayloadTakesMemoryAsItArrives(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, l, output := newPipeRig(t, nil), new(link), make([]byte, 16<<20)
 		r.dialer = l.dialer(t, r)
 		w, _ := r.join(t, nil)

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -33,7 +32,7 @@ func TestUploadOfARecalledTask(t *testing.T) {
 		}, timeouts: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r, l := newTimedRig(t), new(link)
 				r.dialer = l.dialer(t, r)
 				w, _ := r.join(t, nil)
@@ -72,7 +71,7 @@ func (w *scriptedWorker) keepAlive(d time.Duration) {
 // arrive after the upload.
 func TestUploadExcusesATaskThatArrivesDuringIt(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, l, output := newTimedRig(t), new(link), make([]byte, 25*slowUplink)
 		r.dialer = l.dialer(t, r)
 		w, _ := r.join(t, nil)
@@ -103,7 +102,7 @@ func TestUploadOfAnOrphan(t *testing.T) {
 		"never claimed":      {keptFor: 15 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r, l := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) { d.Elsewhere = noRemoteTasks }), new(link)
 				r.dialer = l.dialer(t, r)
 				public, key, _ := ed25519.GenerateKey(nil)

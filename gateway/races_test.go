@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -23,7 +22,7 @@ func isCancel(m *workerv1.FromOrchestrator) bool { return m.GetTaskCancel() != n
 // The gateway repeats the acknowledgement with growing pauses, so the result overtakes it.
 func TestRunTimeOfATaskThatIsAcknowledgedDuringAnOutage(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		m, _ := w.assign("job", r.spec(t, []byte("a")))
@@ -40,7 +39,7 @@ func TestRunTimeOfATaskThatIsAcknowledgedDuringAnOutage(t *testing.T) {
 
 func TestReconnectingDoesNotRenewTheTimeLimitOfALapsedTask(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) {
 			c.DropGrace = time.Millisecond
 			c.SettleTimeout = time.Second
@@ -107,7 +106,7 @@ func raceWithHandshake(
 	t *testing.T, act func(*rig, actors.Task), check func(w *scriptedWorker, tokens, resumed []uint64),
 ) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const grace = time.Second
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 			withoutTrials(c, d)
@@ -242,7 +241,7 @@ func returnWhileStoring(t *testing.T, output []byte) (*rig, *scriptedWorker, *wo
 // The result is above the limit of the worker's tier, but its task allows it.
 func TestLargeResultMayBeSentAgainWhileItIsStored(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		output := make([]byte, 2<<20)
 		r, w, m := returnWhileStoring(t, output)
 		w.sendResult(w.result(m, output), output)
@@ -257,7 +256,7 @@ func TestLargeResultMayBeSentAgainWhileItIsStored(t *testing.T) {
 // A worker drops its result on any reply, so it must get none while the gateway may still lose its own copy.
 func TestReturningWorkerKeepsItsResultUntilItIsStored(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		output := []byte("x")
 		r, w, m := returnWhileStoring(t, output)
 		w.sendResult(w.result(m, output), output)

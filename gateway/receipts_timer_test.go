@@ -7,10 +7,10 @@ import (
 	"net"
 	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/verification/proof"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -20,7 +20,7 @@ import (
 // A receipt is signed exactly five seconds after its first result was recorded.
 func TestReceiptsComeAfterFiveSeconds(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		blobs := &fakeBlobs{}
 		input, _ := blobs.Put(t.Context(), []byte("input"))
 		m := &instantHost{

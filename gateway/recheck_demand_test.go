@@ -4,10 +4,10 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/dispatch"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -57,7 +57,7 @@ func TestDemandDecidesWhenARecheckStarts(t *testing.T) {
 		{Current: true, Higher: true}: 4500 * time.Millisecond,
 		{Current: true}:               time.Minute,
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w, _ := joinWithDemand(t, demand)
 			time.Sleep(rest - 100*time.Millisecond)
 			w.expectCredits(8)
@@ -72,7 +72,7 @@ func TestDemandDecidesWhenARecheckStarts(t *testing.T) {
 
 func TestArrivingWorkInterruptsARecheck(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, h := joinWithDemand(t, dispatch.Demand{})
 		timed := 0
 		w.answerChallenges(func(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {

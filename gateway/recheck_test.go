@@ -3,12 +3,12 @@ package gateway_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -28,7 +28,7 @@ func TestSlowWorkerIsMeasuredAgainWhileItWorks(t *testing.T) {
 		"always slow": {100, "", 1},
 		"cannot run":  {100, "time limit exceeded", 2},
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := newPipeRig(t, fastRetries)
 			w, _ := r.join(t, nil)
 			r.host.announce(actors.WorkerAddress(w.public()), &eventv1.BenchmarkRequested{})
@@ -58,7 +58,7 @@ func TestSlowWorkerIsMeasuredAgainWhileItWorks(t *testing.T) {
 // A recheck that the worker cannot run leaves its earlier results valid.
 func TestFailedRecheckKeepsTheTier(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, fastRetries)
 		w := r.introduce(t, honestProfile())
 		first := w.answerChallenges(func(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
@@ -87,7 +87,7 @@ func (m *slowBenchmarkRunner) Run(ctx context.Context, t agent.Task) (agent.Resu
 
 func TestDistanceDoesNotLowerTheTier(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		a := (&link{delay: 150 * time.Millisecond}).startAgent(t, r, func(c *agent.Config) { c.Runner = new(slowBenchmarkRunner) })
 		time.Sleep(10 * time.Second) // The memory of tier 2 is tested after the admission.
@@ -138,7 +138,7 @@ func (w *scriptedWorker) expectTier(tier uint32) {
 // The first challenge waits behind the worker's task, so the second is sent when the task is done.
 func TestSlowChallengeIsRepeatedWithoutTasks(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, fastRetries)
 		w, _ := r.join(t, nil)
 		m := w.holdTask()
@@ -151,7 +151,7 @@ func TestSlowChallengeIsRepeatedWithoutTasks(t *testing.T) {
 
 func TestWorkerThatIsNeverIdleKeepsItsTier(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) { fastRetries(c, d); c.Benchmark.Wait = 4 * time.Second })
 		w, _ := r.join(t, nil)
 		w.holdTask()
@@ -171,7 +171,7 @@ func TestWorkerThatIsNeverIdleKeepsItsTier(t *testing.T) {
 
 func TestBacklogDoesNotPreventARecheck(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) { fastRetries(c, d); c.Benchmark.Look = time.Second })
 		profile := honestProfile()
 		profile.Cores = 1
@@ -192,7 +192,7 @@ func TestBacklogDoesNotPreventARecheck(t *testing.T) {
 
 func TestRecheckNeedsOnlyOneFreeCore(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w := r.joinBelowClaim(t, 0)
 		r.host.waitReady(t, w.public())
@@ -207,7 +207,7 @@ func TestRecheckNeedsOnlyOneFreeCore(t *testing.T) {
 // The worker cannot run the repeated challenge, and its earlier results have expired by then.
 func TestExpiredBenchmarkIsRepeatedWithoutTasks(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 			fastRetries(c, d)
 			policy := proto.CloneOf(d.Admission())
@@ -258,7 +258,7 @@ func (r *rig) joinBelowClaim(t *testing.T, rechecks int) *scriptedWorker {
 
 func TestRechecksContinueWithGrowingPauses(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 			fastRetries(c, d)
 			c.PingInterval = time.Hour // A scripted worker answers pings only while it reads.
@@ -281,7 +281,7 @@ func TestRechecksContinueWithGrowingPauses(t *testing.T) {
 
 func TestRecoveryRestartsTheRechecks(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, fastRetries)
 		w := r.joinBelowClaim(t, 7)
 		w.expectTier(2)

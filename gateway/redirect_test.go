@@ -4,10 +4,10 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -47,7 +47,7 @@ func TestRedirectedWorkerMovesWithItsTasks(t *testing.T) {
 
 func TestWorkerThatCannotMoveKeepsItsTasksAndIsNotAskedAgain(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const unreachable = "ws://unreachable.invalid/ws/worker"
 		a := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 			longDropGrace(c, d)

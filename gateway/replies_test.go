@@ -4,7 +4,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -12,7 +11,7 @@ import (
 // has been recorded.
 func TestTaskDeliveredAgainBeforeItsAcknowledgementIsNotKept(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, withoutTrials)
 		w, _ := r.join(t, nil)
 		spec := r.spec(t, []byte("a"))
@@ -34,7 +33,7 @@ func TestTaskDeliveredAgainBeforeItsAcknowledgementIsNotKept(t *testing.T) {
 // The reply to a result with an unknown token does not come from the slot, whose attempt may be open.
 func TestTaskDeliveredBeforeAStaleReplyIsGivenBack(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, withoutTrials)
 		w, _ := r.join(t, nil)
 		spec := r.spec(t, []byte("a"))

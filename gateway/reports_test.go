@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -39,7 +38,7 @@ func TestLatestReportLastsAsLongAsItsTask(t *testing.T) {
 		"disconnection": func(w *scriptedWorker, _ *workerv1.TaskAssign) { _ = w.conn.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				var permille []uint32
 				r := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) {
 					d.Progress = func(_ []byte, _ string, _, n uint32) { permille = append(permille, n) }
@@ -68,7 +67,7 @@ func TestLatestReportLastsAsLongAsItsTask(t *testing.T) {
 
 func TestReportOfASegmentOutlastsItsResultBriefly(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		spec := r.spec(t, []byte("a"))

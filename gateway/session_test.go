@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -232,7 +231,7 @@ func TestBannedWorkerIsClosed(t *testing.T) {
 
 func TestDemotedWorkerIsTestedAgain(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		before := r.challenges.n.Load()
@@ -317,7 +316,7 @@ func TestWorkerDrainStopsNewWork(t *testing.T) {
 // A brief outage of the store does not lose a result.
 func TestResultWaitsForTheStore(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		m, _ := w.assign("job", r.spec(t, []byte("a")))
@@ -339,7 +338,7 @@ func TestResultWaitsForTheStore(t *testing.T) {
 // A store that is unreadable for a second does not make a delivery fail.
 func TestInputWaitsForTheStore(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		spec := r.spec(t, []byte("a"))
@@ -355,7 +354,7 @@ func TestInputWaitsForTheStore(t *testing.T) {
 
 func TestSlowReader(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.MessagesPerSecond = 1 << 20 })
 		w, _ := r.join(t, nil)
 		m, _ := w.assign("job", r.spec(t, []byte("a")))
@@ -371,7 +370,7 @@ func TestSlowReader(t *testing.T) {
 
 func TestSilentWorkerTimesOut(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		// Until this is set, silence is ignored, because the handshake may be slow on a busy machine.
 		var watched atomic.Bool
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
@@ -393,7 +392,7 @@ func TestSilentWorkerTimesOut(t *testing.T) {
 
 func TestPayloadThatNeverComes(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) {
 			c.PayloadTimeout, c.PingInterval, c.Silence = 50*time.Millisecond, 100*time.Millisecond, testTimeout
 		})

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -61,7 +60,7 @@ func TestLargeTasksCrossASlowLink(t *testing.T) {
 		"above minimum rate": {20 << 10, 20 << 10, 300_000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r, l := newTimedRig(t), &link{delay: 65 * time.Millisecond}
 				a := l.startAgent(t, r, func(c *agent.Config) { c.Prefetch = 5 })
 				l.down.rate.Store(int64(c.down))
@@ -92,7 +91,7 @@ func TestStalledTransferLosesItsAttempt(t *testing.T) {
 		"result": {func(l *link) *direction { return &l.up }, eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r, l := newTimedRig(t), new(link)
 				a := l.startAgent(t, r, func(c *agent.Config) { c.Runner = newTimedRunner(time.Second) })
 				c.slow(l).rate.Store(megabit)
@@ -114,7 +113,7 @@ func TestStalledTransferLosesItsAttempt(t *testing.T) {
 
 func TestTricklingUploadEndsTheSession(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, l := newPipeRig(t, nil), new(link)
 		a := l.startAgent(t, r, nil)
 		l.up.rate.Store(4 << 10)
@@ -128,7 +127,7 @@ func TestTricklingUploadEndsTheSession(t *testing.T) {
 
 func TestLaterUploadsDoNotExcuseATask(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newTimedRig(t)
 		w, _ := r.join(t, nil)
 		kept, _ := w.assign("kept", r.spec(t, []byte("a")))
@@ -152,7 +151,7 @@ func TestUnexpectedUploadDoesNotExcuseATask(t *testing.T) {
 		"too large":     func(s *eventv1.JobSpec) uint64 { s.Output = &eventv1.OutputSpec{MaxBytes: 100}; return 0 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r, l := newTimedRig(t), new(link)
 				r.dialer = l.dialer(t, r)
 				w, _ := r.join(t, nil)
@@ -175,7 +174,7 @@ func TestUnexpectedUploadDoesNotExcuseATask(t *testing.T) {
 
 func TestDispatcherLearnsOfSlowTransfers(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, l := newTimedRig(t), new(link)
 		a := l.startAgent(t, r, func(c *agent.Config) { c.Runner = newTimedRunner(time.Second) })
 		l.down.rate.Store(megabit)
@@ -206,7 +205,7 @@ func TestBrokenTransferResumes(t *testing.T) {
 		"result": func(l *link) *direction { return &l.up },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r, l := newTimedRig(t), &link{delay: 20 * time.Millisecond}
 				a := l.startAgent(t, r, nil)
 				slow(l).rate.Store(megabit)
@@ -242,7 +241,7 @@ func TestPartialResultIsOptionalAndExpires(t *testing.T) {
 		resume bool
 	}{"resumed": {resume: true}, "ignored": {}, "expired": {wait: 2 * time.Minute}} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r, l := newPipeRig(t, nil), new(link)
 				direct := r.dialer
 				r.dialer = l.dialer(t, r)
@@ -294,7 +293,7 @@ func TestResultWithUnknownOffsetIsRequestedAgain(t *testing.T) {
 // A worker that has many credits from tiny tasks is assigned many large ones.
 func TestLargeInputsWaitAndGoBackWhenCreditsFall(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		spec := r.spec(t, make([]byte, 2<<20))
@@ -317,7 +316,7 @@ func TestLargeInputsWaitAndGoBackWhenCreditsFall(t *testing.T) {
 // A worker that reads nothing is not blamed for the tasks that were never sent to it.
 func TestWorkerThatStopsReading(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newTimedRig(t)
 		w, _ := r.join(t, nil)
 		r.start(t, "sent", 5<<20, w.public())
@@ -337,7 +336,7 @@ func TestPartialInputIsSentFirst(t *testing.T) {
 	const cache = 4 << 10
 	for name, size := range map[string]int{"cached": 1, "read from the store": cache} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 					withoutTrials(c, d)
 					c.InputCache, d.Blobs = cache, &countingBlobs{Blobs: d.Blobs}

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/socket"
@@ -33,7 +33,7 @@ func (w *scriptedWorker) completeTask(job string) {
 // Late, repeated and unsolicited answers are ignored and do not end the session.
 func TestLateAnswersAreSkipped(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w := r.dial(t, nil)
 		w.hello()
@@ -109,7 +109,7 @@ func fastRetries(c *gateway.Config, _ *gateway.Deps) {
 // benchmarked again.
 func TestBusyWorkerIsTestedAgain(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, fastRetries)
 		w := r.introduce(t, honestProfile())
 		runs, reason := 0, ""
@@ -157,7 +157,7 @@ func TestRejectionAfterLastBenchmarkHasRetryDelay(t *testing.T) {
 // again when it is idle.
 func TestUnprovenClaimIsRecheckedLater(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, fastRetries)
 		w := r.introduce(t, honestProfile())
 		fail := true
@@ -225,7 +225,7 @@ func TestTaskHandedBackByALeavingWorker(t *testing.T) {
 // and of any results that were queued before it.
 func TestUploadTimeIsNotCountedAsRunTime(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		out := make([]byte, 64<<10)
@@ -264,7 +264,7 @@ func (p *slowPool) Take(ctx context.Context, kind eventv1.ChallengeKind, size ui
 // A benchmark is also retried when the orchestrator is too busy to generate a challenge.
 func TestBenchmarkIsRetriedWhenNoChallengeIsReady(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		pool := &slowPool{}
 		pool.slow.Store(2)
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -58,7 +57,7 @@ func (w *scriptedWorker) completeComparedTasks(n int) {
 
 func TestTrialLimitsResultsUntilTheyAreCompared(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, _ := newPipeRig(t, nil).join(t, nil)
 		w.offer(200)
 		w.expectCredits(16)
@@ -83,7 +82,7 @@ func withoutTrials(_ *gateway.Config, d *gateway.Deps) {
 
 func TestPolicyDisablesTrials(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, _ := newPipeRig(t, withoutTrials).join(t, nil)
 		w.offer(200)
 		w.expectCredits(200)
@@ -92,7 +91,7 @@ func TestPolicyDisablesTrials(t *testing.T) {
 
 func TestQuarantineTakesTasksBackSurvivesReconnectAndEnds(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		w.assign("job", r.spec(t, []byte("a")))
@@ -141,7 +140,7 @@ func (a afterConnect) Do(ctx context.Context, to actors.Address, cmd *eventv1.Co
 
 func TestDrainAndReinstatementDuringTheHandshake(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		run := make(chan func(), 1)
 		r := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) { d.Orchestrator = afterConnect{d.Orchestrator, run} })
 		connectDuring := func(w *scriptedWorker, cmd *eventv1.Command) {

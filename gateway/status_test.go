@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -53,7 +52,7 @@ func (w *scriptedWorker) expectCredits(want uint32) {
 // A worker that does not acknowledge a task gets no new tasks until it sends a message.
 func TestUnresponsiveWorkerGetsNoNewTasks(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		m := w.missAckDeadline("unanswered")
@@ -86,7 +85,7 @@ func (h logHook) Handle(_ context.Context, r slog.Record) error {
 // unresponsive. An idle worker sends no further message, so it would otherwise never get a task again.
 func TestWorkerRespondsWhileItIsReportedAsUnresponsive(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var whileLogging func()
 		r := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) {
 			d.Log = slog.New(logHook(func(message string) {
@@ -112,7 +111,7 @@ func TestWorkerRespondsWhileItIsReportedAsUnresponsive(t *testing.T) {
 // credits.
 func TestLateAckRacesWithRecall(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		for i := range soaktest.Size(100, 1000, 5000) {
@@ -128,7 +127,7 @@ func TestLateAckRacesWithRecall(t *testing.T) {
 // told to reconnect, which is the only way to end a drain.
 func TestDrainThatIsRevokedAtOnce(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		for range 20 {
 			w, _ := r.join(t, nil)

@@ -7,10 +7,10 @@ import (
 	"encoding/binary"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -69,7 +69,7 @@ func TestNetworkProvesOnlyTheCoresThatItHas(t *testing.T) {
 		"several machines":    {keys: 3, claim: 2, cores: 6, want: 6},
 		"keys of one machine": {keys: 3, claim: 2, cores: 2, want: 2},
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) {
 				d.Orchestrator = weighingHost{d.Orchestrator.(*fakeHost)}
 				d.Challenges = sizedChallenges{d.Challenges}

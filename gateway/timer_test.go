@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -55,7 +54,7 @@ func (p *pipeListener) dial() net.Conn {
 // after 2.5 ping intervals.
 func TestHoursOfPings(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := &instantHost{done: make(chan struct{}), gate: make(chan struct{})}
 		_, key, _ := ed25519.GenerateKey(nil)
 		gw, err := gateway.New(gateway.Config{Key: key, GroupKey: make([]byte, 16), PingInterval: 20 * time.Second}, gateway.Deps{

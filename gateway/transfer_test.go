@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -379,7 +378,7 @@ func TestRandomMovesBetweenGateways(t *testing.T) {
 // member's dispatcher must forget the worker in either order, or that member could never borrow it.
 func TestYieldRacesWithABrokenConnection(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, longDropGrace)
 		for i := range soaktest.Size(20, 200, 2000) {
 			w, _ := r.join(t, nil)

@@ -2,11 +2,11 @@ package gateway
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -17,7 +17,7 @@ func (goneIgnorer) WorkerGone([]byte) {}
 
 func TestOldestLapsedTasksAndEmptyTablesAreDropped(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := &Gateway{ctx: t.Context(), cfg: Config{ReconnectGrace: time.Hour}, deps: Deps{Orchestrator: goneIgnorer{}}}
 		key := func(i byte) []byte { return append(make([]byte, 31), i) }
 		tables := func() (n int) {

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -200,7 +200,7 @@ func TestListenPortInUse(t *testing.T) {
 
 // TestPresenceTable checks the table's ordering, rate limit, size limit and expiry.
 func TestPresenceTable(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, err := Config{
 			Key: keyOf(0), Chain: "test-1", MaxOrchestrators: 3, PresenceEvery: time.Second, PresenceExpiry: 5 * time.Second,
 		}.withDefaults()

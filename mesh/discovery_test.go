@@ -8,11 +8,11 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -147,7 +147,7 @@ func TestLocalPeers(t *testing.T) {
 }
 
 // TestDialBackoff checks that the backoff doubles up to its cap and is reset by a successful dial.
-func TestDialBackoff(t *testing.T) { bubbletest.Run(t, testDialBackoff) }
+func TestDialBackoff(t *testing.T) { synctest.Test(t, testDialBackoff) }
 
 func testDialBackoff(t *testing.T) {
 	c := newDialState(nil)

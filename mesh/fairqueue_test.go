@@ -13,13 +13,12 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // TestFairQueueRoundRobin checks that a peer with many waiting messages does not delay other peers
 // by more than one turn.
 func TestFairQueueRoundRobin(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := newFairQueue(1, 50)
 		if !l.acquire(t.Context(), "first") {
 			t.Fatal("acquire failed on an idle queue")
@@ -71,7 +70,7 @@ func TestFairQueueProperties(t *testing.T) {
 				rapid.IntRange(0, 40).Draw(r, "timeout"),
 			}
 		}), 0, 40).Draw(r, "visits")
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			l := newFairQueue(width, 3)
 			var mu sync.Mutex
 			busy, most := 0, 0
@@ -106,7 +105,7 @@ func TestFairQueueProperties(t *testing.T) {
 // TestRecentIDs checks that the set keeps at least half of its limit for half of the retention
 // time, and never exceeds the limit.
 func TestRecentIDs(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRecentIDs(100, time.Minute)
 		id := func(n int) seal.Hash { return seal.Hash{byte(n), byte(n >> 8)} }
 		for i := range 1_000 {

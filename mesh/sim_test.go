@@ -17,7 +17,6 @@ import (
 	"github.com/libp2p/go-libp2p/x/simlibp2p"
 	"github.com/marcopolo/simnet"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -120,7 +119,7 @@ func sparse(degree int) func(int, *Config, []host.Host) {
 func TestManyUnderVirtualTime(t *testing.T) {
 	soaktest.SkipShort(t)
 	n, blocks := soaktest.Size(20, 20, 100), 5
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newSimNetwork(t, n, sparse(4))
 		defer w.close()
 		time.Sleep(20 * time.Second)
@@ -178,7 +177,7 @@ func TestManyUnderVirtualTime(t *testing.T) {
 func TestPartitionAndHeal(t *testing.T) {
 	soaktest.SkipShort(t)
 	n := soaktest.Size(6, 6, 12)
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newSimNetwork(t, n, func(i int, c *Config, hosts []host.Host) {
 			c.PresenceEvery, c.PresenceExpiry = 5*time.Second, 30*time.Second
 			for j := range i {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -42,7 +41,7 @@ func (f *foldingRecorder) Apply(ctx context.Context, batch []events.Record, upTo
 // TestLazyProjectionWritesManyBatchesAtOnce covers both catching up and reading from the feed. It
 // also checks that each record is applied once although a write fails.
 func TestLazyProjectionWritesManyBatchesAtOnce(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		f := &foldingRecorder{coalescingRecorder: coalescingRecorder{recorder{name: "f", fail: errors.New("disk is full")}}}
 		want, last := appendN(t, l, "s", 500)
@@ -100,7 +99,7 @@ func flood(t *testing.T, l events.Log) (records uint64) {
 func TestLazyProjectionJoinsFeedUnderLoad(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		h := &slowLazyRecorder{coalescingRecorder: coalescingRecorder{recorder{name: "h"}}, write: 20 * time.Millisecond}
 		start(t, l, Options{}, h, &recorder{name: "other"})
@@ -115,7 +114,7 @@ func TestLazyProjectionJoinsFeedUnderLoad(t *testing.T) {
 func TestSwitchingSourceForcesNoWrite(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		h := &slowLazyRecorder{coalescingRecorder: coalescingRecorder{recorder{name: "h"}}, write: 800 * time.Millisecond}
 		r := start(t, l, Options{}, h, &recorder{name: "other"})

@@ -8,10 +8,10 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -45,7 +45,7 @@ func (c *tailCountingLog) tailsOpen() int {
 }
 
 func TestCaughtUpProjectionsShareOneTail(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := newTailCountingLog(memlog.New())
 		want, _ := appendN(t, l.Log, "s", 3000)
 		a, b := &recorder{name: "a"}, &recorder{name: "b", filter: events.Filter{Types: []string{"A"}}}
@@ -82,7 +82,7 @@ func TestCaughtUpProjectionsShareOneTail(t *testing.T) {
 }
 
 func TestSlowProjectionDoesNotBlockOthers(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := newTailCountingLog(memlog.New())
 		slow, fast := &recorder{name: "slow"}, &recorder{name: "fast"}
 		r := startWithFeed(t, l, Options{}, 1000, slow, fast)
@@ -128,7 +128,7 @@ func TestSlowProjectionDoesNotBlockOthers(t *testing.T) {
 }
 
 func TestSharedTailRecoversFromStallAndOutage(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		faulty := eventstest.Faulty(memlog.New())
 		l := newTailCountingLog(faulty)
 		a, b := &recorder{name: "a"}, &recorder{name: "b"}
@@ -176,7 +176,7 @@ func TestSharingLosesAndRepeatsNothing(t *testing.T) {
 	for range soaktest.Size(1, 5, 20) {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) { runRandomFaults(t, rand.New(rand.NewPCG(seed, 0))) })
+			synctest.Test(t, func(t *testing.T) { runRandomFaults(t, rand.New(rand.NewPCG(seed, 0))) })
 		})
 	}
 }

@@ -2,16 +2,16 @@ package projections
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
 func TestLagIsTheAgeOfTheOldestWaitingEvent(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		d := &recorder{name: "d", block: make(chan struct{})}
 		r := start(t, eventstest.Offsets{Log: l}, Options{}, d, &recorder{name: "other", filter: events.Filter{Types: []string{"B"}}})
@@ -35,7 +35,7 @@ func TestLagIsTheAgeOfTheOldestWaitingEvent(t *testing.T) {
 }
 
 func TestLagGrowsWhileTheLogCannotBeRead(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &stallingLog{Log: memlog.New()}
 		r := start(t, l, Options{Watch: time.Second}, &recorder{name: "d"})
 		appendN(t, l.Log, "s", 10)

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/fanout"
 	"github.com/shardy-network/orchestrator/events/memlog"
@@ -139,7 +138,7 @@ func (foreignRecorder) ReadsForeign() bool { return true }
 
 // The first round is read from each projection's own tail, and the later ones from the shared feed.
 func TestOwnStreamsWithholdsForeignRecords(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		own, all := &recorder{name: "own"}, &recorder{name: "all"}
 		appendN(t, l, "job-42", 1)
@@ -157,7 +156,7 @@ func TestOwnStreamsWithholdsForeignRecords(t *testing.T) {
 }
 
 func TestRunnerFollowsTheLog(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		want, _ := appendN(t, l, "s", 1000)
 		d, other := &recorder{name: "d"}, &recorder{name: "other", filter: events.Filter{Streams: []string{"x"}}}
@@ -187,7 +186,7 @@ func TestRunnerFollowsTheLog(t *testing.T) {
 }
 
 func TestSmallBatchesAreCoalescedUnlessCallerWaits(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		d := &recorder{name: "d"}
 		r := start(t, l, Options{Coalesce: 50 * time.Millisecond}, d)
@@ -221,7 +220,7 @@ type coalescingRecorder struct{ recorder }
 func (*coalescingRecorder) Batch() Batch { return Batch{MinCoalesce: time.Second} }
 
 func TestMinCoalesceDelaysBatches(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		d := &coalescingRecorder{recorder{name: "d"}}
 		r := start(t, l, Options{}, d)
@@ -244,7 +243,7 @@ func TestMinCoalesceDelaysBatches(t *testing.T) {
 }
 
 func TestFailuresAreRetried(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := eventstest.Faulty(memlog.New())
 		d := &recorder{name: "d"}
 		r := start(t, l, Options{}, d)
@@ -280,7 +279,7 @@ func TestFailuresAreRetried(t *testing.T) {
 }
 
 func TestRebuild(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		d := &recorder{name: "d"}
 		r := start(t, l, Options{}, d)
@@ -321,7 +320,7 @@ func (d *stallingLog) Tail(ctx context.Context, after events.Position, f events.
 }
 
 func TestStalledTailsAreRestarted(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &stallingLog{Log: memlog.New()}
 		l.after.Store(50)
 		d := &recorder{name: "d"}
@@ -344,7 +343,7 @@ func TestStalledTailsAreRestarted(t *testing.T) {
 }
 
 func TestSlowProjectionIsNotRestartedAndBuffersLittle(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &stallingLog{Log: memlog.New()}
 		l.after.Store(1 << 40)
 		d := &recorder{name: "d", block: make(chan struct{})}
@@ -367,7 +366,7 @@ func TestSlowProjectionIsNotRestartedAndBuffersLittle(t *testing.T) {
 }
 
 func TestRunnerEndsWithTheLog(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		r, err := NewRunner(l, Options{Logger: discardLogger}, &recorder{name: "a"}, &recorder{name: "b"})
 		if err != nil {

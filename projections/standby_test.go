@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
@@ -53,7 +52,7 @@ func startStandby(t *testing.T) (*Runner, *standbyRecorder, events.Log) {
 }
 
 func TestStandbyFollowsTheLogOnlyForCallers(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, s, l := startStandby(t)
 		for _, stream := range []string{"first", "second"} {
 			_, copied := appendN(t, l, "copied", 3)
@@ -88,7 +87,7 @@ func TestStandbyFollowsTheLogOnlyForCallers(t *testing.T) {
 func TestStandbyFollowsTheLogIfItIsNeededOrCannotRefresh(t *testing.T) {
 	for _, cause := range []string{"needed", "fails"} {
 		t.Run(cause, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				_, s, l := startStandby(t)
 				s.needed.Store(cause == "needed")
 				s.fails.Store(cause == "fails")
@@ -107,7 +106,7 @@ func TestStandbyFollowsTheLogIfItIsNeededOrCannotRefresh(t *testing.T) {
 }
 
 func TestStandbyRestsThroughOneFailedRefresh(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, s, l := startStandby(t)
 		for range 3 {
 			s.fails.Store(true)
@@ -139,7 +138,7 @@ func (l *filterLog) Tail(ctx context.Context, after events.Position, f events.Fi
 }
 
 func TestRunnerAsksOnlyForTheTypesThatItsProjectionsFollow(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &filterLog{Log: memlog.New()}
 		defer l.Close()
 		a := &recorder{name: "a", filter: events.Filter{Types: []string{"A"}}}

@@ -3,15 +3,14 @@ package crew
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // TestSlowQueueStopsGrowing runs jobs that hold one lock in turn, so that more goroutines do not
 // make them faster.
 func TestSlowQueueStopsGrowing(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := New(2)
 		defer p.Close()
 		q, lock, most := p.Queue(2), make(chan struct{}, 1), 0
@@ -36,7 +35,7 @@ func TestSlowQueueStopsGrowing(t *testing.T) {
 }
 
 func TestBlockedQueueStartsEveryJob(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := New(2)
 		defer p.Close()
 		q, release, begun := p.Queue(2), make(chan struct{}), time.Now()

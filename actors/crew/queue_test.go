@@ -7,12 +7,10 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 func TestQueueKeepsOrder(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := New(4)
 		q := c.Queue(1)
 		var ran []int // needs no lock, because one job runs at a time
@@ -34,7 +32,7 @@ func TestBlockedJobsDoNotStallQueue(t *testing.T) {
 		"for each other": (*sync.WaitGroup).Wait,
 		"for a disk":     func(*sync.WaitGroup) { time.Sleep(5 * time.Millisecond) },
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, start := New(4), time.Now()
 			q := c.Queue(1)
 			var begun sync.WaitGroup
@@ -55,7 +53,7 @@ func TestBlockedJobsDoNotStallQueue(t *testing.T) {
 
 // Jobs that leave the queue do not delay the others, and their goroutines do not stay afterwards.
 func TestQueueGoesOnWithoutJobsThatLeave(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		pool := New(4)
 		defer pool.Close()
 		q := pool.Queue(1)

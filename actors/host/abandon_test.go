@@ -14,7 +14,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -63,7 +62,7 @@ func (f *fixture) closeInBubble() {
 // no-worker timeout the referee decides.
 func TestRefereeDecidesBetweenTwoWorkers(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
 		f.answerTasks(string(key(1)))
 		f.host.Start(t.Context(), Open{})
@@ -98,7 +97,7 @@ func TestRefereeDecidesBetweenTwoWorkers(t *testing.T) {
 func TestPolicySetsNoWorkerTimeout(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := policy.Default()
 		p.NoWorkerPatienceMs = 3600_000
 		f := newFixture(t, memlog.New(), func(c *Config) { c.Policy = func() *eventv1.Policy { return p } })
@@ -122,7 +121,7 @@ func TestPolicySetsNoWorkerTimeout(t *testing.T) {
 // before it expires gets the slot.
 func TestSlotIsNotAbandonedWhileNoWorkerIsConnected(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
 		f.answerTasks()
 		f.host.Start(t.Context(), Open{})
@@ -151,7 +150,7 @@ func TestSlotIsNotAbandonedWhileNoWorkerIsConnected(t *testing.T) {
 // has replied.
 func TestAbandonedAcrossRestarts(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		f := newFixture(t, log, func(c *Config) { c.Referee = silentReferee{} })
 		f.answerTasks(string(key(1)))
@@ -186,7 +185,7 @@ func (silentReferee) Run(ctx context.Context, _ *eventv1.JobSpec, _ bool) *event
 func TestAbandonThroughAnUnreliableLog(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, broken := 0, false
 		log := &flakyLog{Log: memlog.New(), fail: func(stream string) (bool, bool) {
 			n++
@@ -222,7 +221,7 @@ func TestAbandonThroughAnUnreliableLog(t *testing.T) {
 // A slot that was assigned before the abandon command arrives stays with its worker.
 func TestAssignedSlotIsNotAbandoned(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		f.host.Start(t.Context(), Open{})
 		f.addWorkers(2)
@@ -247,7 +246,7 @@ func TestAssignedSlotIsNotAbandoned(t *testing.T) {
 // When all workers share an address, only the first jobs wait for the no-worker timeout.
 func TestLaterJobsOfDependentWorkersDoNotWait(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
 		defer f.closeInBubble()
 		f.answerTasks()

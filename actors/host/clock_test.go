@@ -3,12 +3,12 @@ package host
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -65,7 +65,7 @@ func TestTimeoutsSurviveClockChanges(t *testing.T) {
 	t.Parallel()
 	for name, by := range map[string]time.Duration{"forward": time.Hour, "back": -time.Hour, "a little": 3 * time.Second} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t, memlog.New(), nil)
 				set := f.setClock()
 				dead := atomic.Bool{}
@@ -112,7 +112,7 @@ func TestTimeoutsSurviveClockChanges(t *testing.T) {
 // referee.
 func TestRefereeIsAskedAfterClockIsSetBack(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
 		set := f.setClock()
 		set(time.Hour)
@@ -144,7 +144,7 @@ func (f *fixture) simulatePause(d time.Duration) {
 // arrives in the grace period is accepted, and a dead worker loses its slot when that period ends.
 func TestProcessPausePostponesDeadlines(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		var held []actors.Task
 		f.onDeliver = func(task actors.Task) {

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -21,7 +22,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -274,7 +274,7 @@ func (u *testCluster) waitVerified(ids []string) {
 // Each member has one worker and each job needs two, so every job depends on a loan.
 func TestWorkersAreLent(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		for i, p := range u.members {
 			p.onDeliver = func(task actors.Task) {
@@ -298,7 +298,7 @@ func TestWorkersAreLent(t *testing.T) {
 // Every member can explain why a job waits, including one that does not own the job.
 func TestAnyMemberExplainsAWaitingJob(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		time.Sleep(time.Second)
 		for n := range 4 { // Each member owns some of the jobs.
@@ -319,7 +319,7 @@ func TestAnyMemberExplainsAWaitingJob(t *testing.T) {
 // is delivered twice.
 func TestTakeover(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 3)
 		var mu sync.Mutex
 		var held []func()
@@ -368,7 +368,7 @@ func allTo(owner, other *testMember) View {
 // handles its request.
 func TestFormerOwnerIsFenced(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		time.Sleep(time.Second)
 		late, next := u.members[0], u.members[1]
@@ -407,7 +407,7 @@ func TestFormerOwnerIsFenced(t *testing.T) {
 func TestLateSubmissionReachesNewOwner(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2, func(c *Config) { c.Fence = nil })
 		time.Sleep(time.Second)
 		late, next := u.members[0], u.members[1]
@@ -433,7 +433,7 @@ func TestLateSubmissionReachesNewOwner(t *testing.T) {
 // original reply, and write nothing.
 func TestResentRequestIsAppliedOnce(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		f.host.Start(t.Context(), Open{})
 		id, cmd := submission(1)
@@ -464,7 +464,7 @@ func TestResentRequestIsAppliedOnce(t *testing.T) {
 // A refusal writes nothing, so no failed append reveals that the entity in memory is outdated.
 func TestFormerOwnerDoesNotRefuseOnOutdatedState(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2, func(c *Config) { c.Rooms, c.CountEvery, c.IdleAfter = rooms.Of, time.Minute, time.Minute })
 		time.Sleep(time.Second)
 		late, next := u.members[0], u.members[1]
@@ -494,7 +494,7 @@ func TestFormerOwnerDoesNotRefuseOnOutdatedState(t *testing.T) {
 // Close would wait for a shard that was opened again until its context ended.
 func TestTakeoverThatEndsDuringCloseLeavesTheShardClosed(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 1)
 		time.Sleep(time.Second)
 		u.close()

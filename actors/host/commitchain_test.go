@@ -14,7 +14,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // A chainLog is a member's connection to the log on which a test can disturb the batches of chains.
@@ -68,7 +67,7 @@ func (l *chainLog) AppendChains(ctx context.Context, appends []events.Chained) (
 // onChains runs a test on a cluster of two members. The first one owns all shards and has two workers.
 func onChains(t *testing.T, test func(u *testCluster, p *testMember, log *chainLog)) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var logs []*chainLog
 		u := newTestCluster(t, 2, func(c *Config) {
 			logs = append(logs, &chainLog{logLink: c.Fence.(*logLink)})

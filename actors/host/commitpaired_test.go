@@ -10,7 +10,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -18,7 +17,7 @@ import (
 
 // withHeldResult calls test when the job of a chunk on a synchronous log has received the first of its two results.
 func withHeldResult(t *testing.T, test func(t *testing.T, f *fixture, log *eventstest.Faults, other actors.Task)) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := eventstest.Faulty(memlog.New())
 		f := newFixture(t, log, nil)
 		if _, pairs := f.host.commits.(*syncCommitter); !pairs {

@@ -5,17 +5,17 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // withLender runs a test on a cluster of two members, of which the first owns all shards.
 func withLender(t *testing.T, edit func(*Config), test func(u *testCluster, owner, lender *testMember)) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2, edit)
 		defer u.close()
 		time.Sleep(time.Second)

@@ -3,12 +3,12 @@ package host
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/actors/story"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -60,7 +60,7 @@ func (u *testCluster) segmentsOf(id string) []*eventv1.Segment {
 func TestSameWorkersContinueAcrossMembers(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u, ids := startChains(t, 8, 6)
 		defer u.close()
 		u.waitVerified(ids)
@@ -84,7 +84,7 @@ func TestUnavailableWorkerIsReplacedAcrossMembers(t *testing.T) {
 	} {
 		// With three workers, two remain, and the first attempt at a third replica fails.
 		for workers, replicas := range map[int]int{8: 3, 3: 2} {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				u, ids := startChains(t, workers, 1)
 				defer u.close()
 				begin := time.Now()

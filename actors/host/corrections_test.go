@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -14,7 +15,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -36,7 +36,7 @@ func TestUndeliveredCorrectionIsRepeated(t *testing.T) {
 	t.Parallel()
 	for name, restart := range map[string]bool{"after an error": false, "after a restart": true} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				log, store := &pipelineRefusingLog{Log: memlog.New()}, new(memBlobs)
 				start := func(open Open) *fixture {
 					f := newFixture(t, log, func(c *Config) {

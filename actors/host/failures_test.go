@@ -5,13 +5,13 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/worker"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -110,6 +110,6 @@ func TestOnlyConfirmedFailuresQuarantine(t *testing.T) {
 				t.Errorf("the referee worked for more than %s", busy)
 			}
 		}
-		t.Run(name, func(t *testing.T) { bubbletest.Run(t, run) })
+		t.Run(name, func(t *testing.T) { synctest.Test(t, run) })
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -14,7 +13,7 @@ import (
 // After another process has taken a shard, the first process can no longer write to it.
 func TestFence(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		fenced := func(c *Config) { c.Fence = log }
 		first := newFixture(t, log, fenced)

@@ -5,13 +5,12 @@ import (
 	"testing/synctest"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
 func TestFollowerReportsThatFactsWereDropped(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		for _, stream := range []string{"a", "kept", "b", "kept", "c"} {
 			if _, err := log.Append(t.Context(), stream, events.Any, eventstest.Draft("A")); err != nil {

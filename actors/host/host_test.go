@@ -22,7 +22,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	shardroom "github.com/shardy-network/orchestrator/actors/shard"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -221,7 +220,7 @@ func TestVerifiedJobWritesTenRecords(t *testing.T) {
 // their deadlines load them again.
 func TestSilentWorkers(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ackTimeout := soaktest.Size(30*time.Second, 2*time.Minute, time.Hour)
 		f := newFixture(t, memlog.New(), func(c *Config) { c.IdleAfter = min(ackTimeout/3, time.Minute) })
 		f.host.Start(t.Context(), Open{})
@@ -259,7 +258,7 @@ func TestSilentWorkers(t *testing.T) {
 func TestSlowWorker(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		slow := string(key(0))
 		f.onDeliver = func(task actors.Task) {
@@ -392,7 +391,7 @@ func (l *flakyLog) Append(ctx context.Context, stream string, want events.Expect
 // exactly once.
 func TestUnreliableLog(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, taken := 0, 0
 		log := &flakyLog{Log: memlog.New(), fail: func(stream string) (bool, bool) {
 			if strings.HasPrefix(stream, "shard-") {

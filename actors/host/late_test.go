@@ -11,7 +11,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/story"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -25,7 +24,7 @@ type lateScene struct {
 
 func runLateScene(t *testing.T, test func(*testing.T, *lateScene)) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &lateScene{fixture: newFixture(t, memlog.New(), nil), tasks: make(chan actors.Task, 8)}
 		defer s.closeInBubble()
 		s.onDeliver = func(task actors.Task) { s.tasks <- task }

@@ -14,7 +14,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -53,7 +52,7 @@ func (l *heldLog) Read(ctx context.Context, stream string, span events.Span) ite
 
 // inBubble runs a test in virtual time on a started host, and closes the host afterwards.
 func inBubble(t *testing.T, prefix string, edit func(*Config), test func(*fixture, *heldLog)) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := newHeldLog(prefix)
 		f := newFixture(t, log, edit)
 		f.host.Start(t.Context(), Open{})
@@ -182,7 +181,7 @@ func TestCancelledJobWithLateResultGoesIdle(t *testing.T) {
 // reaches the pipeline just before the request to reopen it.
 func TestCancellationOfAPipelineResumesBehindAnOutcome(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log, blobs := newHeldLog(""), new(memBlobs)
 		withPipelines := func(c *Config) { c.Rooms, c.Blobs = rooms.Of, blobs }
 		f := newFixture(t, log, withPipelines)
@@ -239,7 +238,7 @@ func TestObserversAreNotifiedWhenReactPanics(t *testing.T) {
 
 func TestOutagesAreNotCountedAsConflicts(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := eventstest.Faulty(memlog.New())
 		f := newFixture(t, log, nil)
 		f.host.Start(t.Context(), Open{})
@@ -260,7 +259,7 @@ func TestOutagesAreNotCountedAsConflicts(t *testing.T) {
 func TestFullPostCommitQueueBlocksEntitiesNotTheLog(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, eventstest.WithAhead(memlog.New(), 0), nil)
 		f.host.Start(t.Context(), Open{})
 		proceed := make(chan struct{})

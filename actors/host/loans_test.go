@@ -3,11 +3,11 @@ package host
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -47,7 +47,7 @@ func (p *testMember) computeFor(d time.Duration) (lent *atomic.Int64) {
 func TestBorrowerWithBacklogReturnsLoansThatTheLenderNeeds(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		borrower, lender := u.members[0], u.members[1]
 		lender.computeFor(330 * time.Millisecond)
@@ -71,7 +71,7 @@ func TestBorrowerWithBacklogReturnsLoansThatTheLenderNeeds(t *testing.T) {
 func TestBusyMembersUseTheirOwnWorkers(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		var lent []*atomic.Int64
 		for i, p := range u.members {
@@ -115,7 +115,7 @@ func TestLoansKeepWorkersBusy(t *testing.T) {
 }
 
 func measureBusyTime(t *testing.T, workers []int) (busy float64) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const credits, task, rounds = 24, 610 * time.Millisecond, 25
 		u := newTestCluster(t, 3)
 		var next, verified atomic.Int64
@@ -158,7 +158,7 @@ func TestLoansFollowTheTenantsWeights(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
 	for weights, want := range map[[2]uint32]float64{{1, 3}: 0.75, {3, 1}: 0.25} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			u := newTestCluster(t, 2)
 			lender, borrower := u.members[0], u.members[1]
 			lent := lender.computeFor(530 * time.Millisecond)

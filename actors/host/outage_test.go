@@ -8,11 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
@@ -95,7 +95,7 @@ func TestOutagesOfTheLog(t *testing.T) {
 	t.Parallel()
 	for _, hang := range []time.Duration{0, 3 * time.Second} {
 		t.Run(fmt.Sprintf("calls hang %v", hang), func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) { outages(t, hang) })
+			synctest.Test(t, func(t *testing.T) { outages(t, hang) })
 		})
 	}
 }
@@ -169,7 +169,7 @@ func outages(t *testing.T, hang time.Duration) {
 // The grace period after an outage ends, and a dead worker then loses its attempt.
 func TestADeadWorkerIsStrippedAfterAnOutage(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := &remoteLog{Log: memlog.New(), hang: time.Second}
 		f := newFixture(t, log, func(c *Config) { c.ReconnectGrace = 4 * time.Second })
 		f.host.Start(t.Context(), Open{})
@@ -201,7 +201,7 @@ func TestADeadWorkerIsStrippedAfterAnOutage(t *testing.T) {
 // During an outage, Do fails at once, and a command sent with Tell is applied afterwards.
 func TestCommandsInAnOutage(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, commandsInAnOutage)
+	synctest.Test(t, commandsInAnOutage)
 }
 
 func commandsInAnOutage(t *testing.T) {
@@ -249,7 +249,7 @@ func commandsInAnOutage(t *testing.T) {
 // Close does not wait for an unavailable log.
 func TestCloseInAnOutage(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, closeInAnOutage)
+	synctest.Test(t, closeInAnOutage)
 }
 
 func closeInAnOutage(t *testing.T) {

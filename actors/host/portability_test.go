@@ -3,9 +3,9 @@ package host
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // moduleWith returns a module whose only function applies a binary instruction to its two i32 parameters.
@@ -23,7 +23,7 @@ func moduleWith(opcode byte) []byte {
 func TestVerdictThatMayBeMiscompiledIsNotReused(t *testing.T) {
 	t.Parallel()
 	const add, remainder = 0x6a, 0x70
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 1)
 		defer u.close()
 		p := u.members[0]

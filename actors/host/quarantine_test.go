@@ -3,12 +3,12 @@ package host
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/worker"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -18,7 +18,7 @@ import (
 func TestOnlyDishonestWorkersAreQuarantined(t *testing.T) {
 	t.Parallel()
 	for _, dishonest := range [][]string{{string(key(0))}, {string(key(0)), string(key(1)), string(key(2))}} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t, memlog.New(), func(c *Config) { c.Referee, c.Rooms = honestReferee{}, rooms.Of })
 			defer f.closeInBubble()
 			f.answerTasks(dishonest...)

@@ -5,11 +5,11 @@ import (
 	"crypto/sha256"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -49,7 +49,7 @@ func TestDisputeTriesRefutationFirst(t *testing.T) {
 		{"the module has no parts", false, 3, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t, memlog.New(), func(cfg *Config) { cfg.Referee = refutingReferee{parts: c.parts} })
 				f.answerTasks(string(key(1)))
 				f.host.Start(t.Context(), Open{})

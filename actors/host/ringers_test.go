@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -14,7 +15,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/verification/ringer"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/projections/audit"
@@ -85,7 +85,7 @@ func (l *loneCheater) deliver(task actors.Task) {
 // must expose it, and no other worker. The resulting log must replay without a divergence.
 func TestRingersCatchWorkerThatCheatsWhenAlone(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const jobs, workers = 40, 4
 		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
 		cheater := &loneCheater{fixture: f, key: string(key(3)), holders: map[string]int{}, answers: map[string]string{}}
@@ -186,7 +186,7 @@ func checkRinger(t *testing.T, id string, s *job.State, cheater string) (failed 
 // Issuing a ringer for the same verdict again, in this process or a later one, yields the same job.
 func TestRingerIsIssuedOnce(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
 		f.answerTasks()
 		f.host.Start(t.Context(), Open{})
@@ -241,7 +241,7 @@ func TestNoRingers(t *testing.T) {
 		"a stress test":      {withRingers(policy.PerMillion), 4, eventv1.JobKind_JOB_KIND_STRESS, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t, memlog.New(), c.edit)
 				f.answerTasks()
 				f.host.Start(t.Context(), Open{})
@@ -268,7 +268,7 @@ func TestNoRingers(t *testing.T) {
 func TestOpenRingersAreBounded(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
 		f.host.Start(t.Context(), Open{})
 		r := f.host.checks.Ringers

@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -50,7 +50,7 @@ func TestRestoreReplacesTheOpenDraw(t *testing.T) {
 	t.Parallel()
 	// lastDraw begins a pipeline, and completes it after a restart.
 	lastDraw := func(restores ...string) (key []byte, draws int) {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			log := memlog.New()
 			store := new(memBlobs)
 			f := newSamplingFixture(t, log, store)
@@ -83,7 +83,7 @@ func TestRestoreReplacesTheOpenDraw(t *testing.T) {
 
 func TestDrawKeyFromBeforeARestoreIsPublished(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		for _, restores := range [][]string{nil, {"a"}, {"a", "b", "c"}} {
 			f := newSamplingFixture(t, log, new(memBlobs), restores...)
@@ -115,7 +115,7 @@ func TestInventedFuelIsNeverVerified(t *testing.T) {
 		"colluders":        {replicas: 2, lies: func(n uint32) bool { return n == 150 }, checks: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				log := memlog.New()
 				f := newSamplingFixture(t, log, new(memBlobs))
 				defer f.closeInBubble()
@@ -153,7 +153,7 @@ func TestInventedFuelIsNeverVerified(t *testing.T) {
 func TestFuelClaimsWaitForUpgrade(t *testing.T) {
 	t.Parallel()
 	for rules, want := range map[uint32]bool{6: false, actors.Rules: true} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			u := newUpgradingCluster(t, 2)
 			defer u.close()
 			u.setRules(rules)

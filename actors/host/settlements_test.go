@@ -3,10 +3,10 @@ package host
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -14,7 +14,7 @@ import (
 // further behind, because its window moves on only when it learns of them.
 func TestOutcomesKeepUpWithASlowPipeline(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const chunks, roundTrip = 3000, 100 * time.Millisecond
 		type command struct {
 			jobs   []*eventv1.SettledJob

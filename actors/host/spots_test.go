@@ -10,7 +10,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -44,7 +43,7 @@ func TestSpotChecksCorrectCollusion(t *testing.T) {
 		{"a module without parts", "wrong", false, 1, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t, memlog.New(), func(cfg *Config) {
 					withRingers(policy.PerMillion)(cfg)
 					cfg.Referee = spottingReferee{parts: c.parts}

@@ -11,7 +11,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -73,7 +72,7 @@ func countEvents(t *testing.T, log events.Log, typ string) int {
 
 func TestStalledWorkerIsBypassed(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		f.stallWorker()
 		f.host.Start(t.Context(), Open{})
@@ -90,7 +89,7 @@ func TestStalledWorkerIsBypassed(t *testing.T) {
 // Only the stalled worker's tasks are left at the restart, so the usual time must come from the log.
 func TestStalledWorkerIsBypassedAfterRestart(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		f.stallWorker()
 		f.host.Start(t.Context(), Open{})
@@ -115,7 +114,7 @@ func TestStalledWorkerIsBypassedAfterRestart(t *testing.T) {
 // Each member has one worker, so late tasks and their spares run on borrowed workers.
 func TestStalledWorkerIsBypassedInCluster(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 3)
 		for i, p := range u.members {
 			p.stallWorker()
@@ -179,7 +178,7 @@ func (f *fixture) claimDownload(task actors.Task) {
 // Both workers of a single job claim a download, so no run time shows that they are late.
 func TestClaimedDownloadDelaysAJobOnlyUntilItsTimeout(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		defer f.closeInBubble()
 		tasks := make(chan actors.Task, 8)
@@ -204,7 +203,7 @@ func TestClaimedDownloadDelaysAJobOnlyUntilItsTimeout(t *testing.T) {
 
 func TestTasksStayWhileEveryWorkerDownloads(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		defer f.closeInBubble()
 		f.onDeliver = func(task actors.Task) {
@@ -228,7 +227,7 @@ func TestTasksStayWhileEveryWorkerDownloads(t *testing.T) {
 func TestSlowSourceCausesFewSpares(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		defer f.closeInBubble()
 		tasks := make(chan actors.Task, 64)

@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/catalog"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events/blocks"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -52,7 +52,7 @@ func TestLargeContentWaitsForUpgrade(t *testing.T) {
 
 func TestLaterStageHasTheInputLimitOfItsJobs(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 1, func(c *Config) { c.Policy = policy.Default })
 		defer u.close()
 		half := &eventv1.BlobRef{Size: blocks.MaxWhole/2 + 1}

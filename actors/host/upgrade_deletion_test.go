@@ -4,19 +4,19 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/story"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // An old member has no gate, and would leave a claim's size out of the fact.
 func TestDeletionWaitsForTheUpgrade(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 2)
 		defer u.close()
 		h, p := u.members[0].host, policy.Default()

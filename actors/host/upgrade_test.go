@@ -19,7 +19,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -126,7 +125,7 @@ func (f *fixture) submitSampledPipeline(
 
 func TestPipelineFeaturesWaitForUpgrade(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 2)
 		defer u.close()
 		for i, p := range u.members {
@@ -160,7 +159,7 @@ func TestPipelineFeaturesWaitForUpgrade(t *testing.T) {
 
 func TestModuleSourceWaitsForUpgrade(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 1)
 		defer u.close()
 		for _, rules := range []uint32{3, actors.Rules} {
@@ -181,7 +180,7 @@ func TestModuleSourceWaitsForUpgrade(t *testing.T) {
 
 func TestLateTasksWaitForUpgrade(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 1)
 		defer u.close()
 		p := u.members[0]
@@ -218,7 +217,7 @@ func TestLateTasksWaitForUpgrade(t *testing.T) {
 
 func TestQuarantineWaitsForUpgrade(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 2)
 		defer u.close()
 		to, p := actors.WorkerAddress(key(0)), u.members[0]
@@ -264,7 +263,7 @@ func TestQuarantineWaitsForUpgrade(t *testing.T) {
 
 func TestOldRulesOutlastTheirMemberBriefly(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var g commonRules
 		old, left, replaced := View{Members: []string{"old"}, Rules: 3}, View{Rules: 4}, View{Members: []string{"new"}, Rules: 4}
 		for i, c := range []struct {

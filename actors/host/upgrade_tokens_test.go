@@ -4,18 +4,18 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/actors/token"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // An old member would keep accepting a revoked token, and would leave these streams out of its Merkle tree.
 func TestTokensReloadsAndRuntimesWaitForTheUpgrade(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 2)
 		defer u.close()
 		reloads := actors.Address{Room: actors.ReloadType, ID: strings.Repeat("a", 64)}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -97,7 +96,7 @@ func (l *watchedLog) want(when string, ids ...string) {
 }
 
 func TestFollowerReportsVerdictsOnlyWhileTheyAreWatched(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := followWatchedLog(t)
 		l.table.count(&l.table.shards[0], 1)
 		for name, w := range map[string]*watchers{"a foreign job": &l.table.shards[1], "all jobs": &l.table.ofAll} {
@@ -117,7 +116,7 @@ func TestFollowerReportsVerdictsOnlyWhileTheyAreWatched(t *testing.T) {
 // The follower is behind the log, as in a member that was paused, and does not know yet that its shard is lost.
 func TestFollowerReportsTheVerdictsOfALostShard(t *testing.T) {
 	for _, dropped := range []bool{false, true} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			l := followWatchedLog(t)
 			resume := l.pause()
 			l.write("me", "pipeline-"+events.DeriveEntityID(nil), new(eventv1.PipelineFailed))

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -186,7 +186,7 @@ func TestFleetFlagsAreChecked(t *testing.T) {
 }
 
 func TestLinkDelaysAndLimitsTransfers(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
 		c := &linkConn{Conn: near, link: link{rtt: 100 * time.Millisecond, bytesPerS: 1e5}, count: new(traffic)}
@@ -211,7 +211,7 @@ func TestLinkDelaysAndLimitsTransfers(t *testing.T) {
 }
 
 func TestBusyShare(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var f fleet
 		f.present.add(4)
 		time.Sleep(time.Hour)

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -34,7 +34,7 @@ func (p *delayedVerifier) submit(_ context.Context, j *job, _ []byte) error {
 }
 
 func TestClosedLoopKeepsItsWindow(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := &delayedVerifier{after: 10 * time.Millisecond}
 		p.l = newLoad(p)
 		stop := make(chan struct{})
@@ -58,7 +58,7 @@ func TestClosedLoopKeepsItsWindow(t *testing.T) {
 func TestOpenLoopHoldsItsRateAndCountsFromTheSchedule(t *testing.T) {
 	soaktest.SkipShort(t)
 	for _, uniform := range []bool{true, false} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			p := &delayedVerifier{after: 50 * time.Millisecond}
 			p.l = newLoad(p)
 			stop := make(chan struct{})

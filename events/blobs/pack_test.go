@@ -12,10 +12,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/saved"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -125,7 +125,7 @@ func TestNoPacksWhileAnotherProcessCannotReadThem(t *testing.T) {
 }
 
 func TestOnlyBatchedPutsWaitForOthers(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var sizes []int
 		p := newPacker(func(_ context.Context, blobs []packedBlob) error {
 			sizes = append(sizes, len(blobs))
@@ -152,7 +152,7 @@ func TestOnlyBatchedPutsWaitForOthers(t *testing.T) {
 }
 
 func TestPutsWaitWhileTheBucketHangs(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var writes atomic.Int32
 		p := newPacker(func(ctx context.Context, _ []packedBlob) error {
 			writes.Add(1)

@@ -5,10 +5,10 @@ import (
 	"iter"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
@@ -52,7 +52,7 @@ func TestPutsSucceedDuringALogOutage(t *testing.T) {
 	hang := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 	for name, log := range map[string]*outageLog{"refusing": {fail: refuse}, "silent": {fail: hang}, "answer lost": {fail: refuse, written: true}} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				log.Log = memlog.New()
 				dir, all := t.TempDir(), numbered(0, 12, 16)
 				s := openPacking(t, dir, Options{Log: log})
@@ -84,7 +84,7 @@ func openObjectStores(t *testing.T) (a, b *Store) {
 }
 
 func TestRenewalInAnObjectStoreMakesNoCopies(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s, other := openObjectStores(t)
 		all := numbered(0, 20, 16)
 		must(t, s.PutAll(t.Context(), all))
@@ -104,7 +104,7 @@ func TestRenewalInAnObjectStoreMakesNoCopies(t *testing.T) {
 }
 
 func TestRenewalInAnObjectStoreDoesNotRestoreDeletedBlobs(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s, other := openObjectStores(t)
 		all := numbered(0, 3, 16)
 		must(t, s.PutAll(t.Context(), all))
@@ -117,7 +117,7 @@ func TestRenewalInAnObjectStoreDoesNotRestoreDeletedBlobs(t *testing.T) {
 }
 
 func TestAPackRenewedInAnObjectStoreSurvivesASweep(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s, sweeper := openObjectStores(t)
 		all := numbered(0, 2, 16)
 		must(t, s.PutAll(t.Context(), all))

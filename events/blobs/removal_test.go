@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"gocloud.dev/blob"
@@ -14,7 +15,6 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
@@ -75,7 +75,7 @@ func wantNoObjects(t *testing.T, s *Store) {
 }
 
 func TestBlobThatIsPutDuringItsSweepSurvives(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, s, data := t.Context(), openDir(t, "mem://"), content(1, 100)
 		put := func() {
 			_, err := s.Put(ctx, data)
@@ -210,7 +210,7 @@ func TestBlobThatIsPutDuringItsRemovalFromAFullStoreSurvives(t *testing.T) {
 }
 
 func TestDeletionFreesAStoreThatBecomesFullRepeatedly(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, s := t.Context(), openWithRemoteLog(t)
 		for range 2 {
 			ref, err := s.Put(ctx, content(1, events.MaxStagedBytes+1))

@@ -5,9 +5,8 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 const testReserve = 1 << 20
@@ -47,7 +46,7 @@ func TestBallastIsHeldFromScarcityUntilItIsNeeded(t *testing.T) {
 }
 
 func TestWritesCountUntilTheyAreMeasured(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := (&testDisk{dir: t.TempDir(), space: 2 * testReserve}).open()
 		var full []bool
 		g.Notify(func(err error) { full = append(full, err != nil) })

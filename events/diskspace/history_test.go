@@ -7,9 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // A fillingDisk loses 10 GiB a day while a process runs on it.
@@ -27,7 +26,7 @@ func newFillingDisk(t *testing.T) *fillingDisk {
 // time, so it is set back at each restart.
 func (d *fillingDisk) run(t *testing.T, length time.Duration) (last []Forecast) {
 	const reserve = 1 << 20
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		left := func() int64 { return d.left - int64(steady(10)(time.Since(start))*gib) }
 		g := New(Config{

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -14,7 +15,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
@@ -26,7 +26,7 @@ import (
 func TestOpenWaitsForANewCluster(t *testing.T) {
 	for way, uri := range clusterURIs {
 		t.Run(way, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := kurrenttest.New(t, kurrenttest.Config{FirstStart: 4 * time.Second})
 				var logged bytes.Buffer
 				began := time.Now()
@@ -56,7 +56,7 @@ func TestWrongPassword(t *testing.T) {
 		{"no password", "all seeds", "", time.Hour, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				cluster := kurrenttest.New(t, kurrenttest.Config{})
 				uri := strings.Replace(clusterURIs[c.way](cluster), kurrenttest.User+":"+kurrenttest.Password+"@", c.login, 1)
 				ctx, cancel := context.WithTimeout(t.Context(), c.deadline)
@@ -90,7 +90,7 @@ func TestReadsSeeAppendsWithEveryNodePreference(t *testing.T) {
 	for _, preference := range []string{"follower", "random", "readOnlyReplica"} {
 		for _, way := range []string{"all seeds", "a follower"} {
 			t.Run(preference+"/"+way, func(t *testing.T) {
-				bubbletest.Run(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					c := kurrenttest.New(t, kurrenttest.Config{})
 					c.SetLag(time.Minute)
 					c.SetLatency(70 * time.Millisecond)
@@ -111,7 +111,7 @@ func TestReadsSeeAppendsWithEveryNodePreference(t *testing.T) {
 // TestGuardDistrustsAStaleLeader lets a client reach only a leader that wakes up after it has been
 // replaced, and so lacks the newest event.
 func TestGuardDistrustsAStaleLeader(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		k, guard := c.NewClient(), kurrent.NewGuard("job-")
 		var logged bytes.Buffer
@@ -136,7 +136,7 @@ func TestGuardDistrustsAStaleLeader(t *testing.T) {
 }
 
 func TestGuardRefusesAnotherCluster(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		guard, elsewhere := kurrent.NewGuard("job-"), eventstest.Draft("A")
 		l := openIn(t, c.NewClient(), c.URI(), kurrent.Options{Guard: guard})
@@ -150,7 +150,7 @@ func TestGuardRefusesAnotherCluster(t *testing.T) {
 }
 
 func TestPositionInsideARecordIsInvalid(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		l := openIn(t, c.NewClient(), c.URI(), kurrent.Options{})
 		const inside = 549

@@ -3,10 +3,10 @@ package kurrent_test
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/kurrent/kurrenttest"
@@ -26,7 +26,7 @@ func TestConflictWithRevisionThatCannotBeReadYet(t *testing.T) {
 	} {
 		for _, expect := range []events.Expect{events.Absent, events.At(0)} {
 			t.Run(name+"/"+expect.String(), func(t *testing.T) {
-				bubbletest.Run(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					cluster := kurrenttest.New(t, kurrenttest.Config{})
 					l := openIn(t, cluster.NewClient(), cluster.URI(), kurrent.Options{CallTimeout: 5 * time.Second})
 					if expect != events.Absent {

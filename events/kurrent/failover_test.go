@@ -8,10 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/kurrent/kurrenttest"
@@ -171,7 +171,7 @@ func TestFailoverUnderLoad(t *testing.T) {
 		for way, uri := range clusterURIs {
 			seed := uint64(len(name) + 16*len(way))
 			t.Run(name+"/"+way, func(t *testing.T) {
-				bubbletest.Run(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					c := kurrenttest.New(t, kurrenttest.Config{Seed: seed})
 					c.SetLatency(70 * time.Millisecond)
 					c.SetLag(time.Second)
@@ -205,7 +205,7 @@ func TestFailoverUnderLoad(t *testing.T) {
 func TestIdleLogFollowsTheLeader(t *testing.T) {
 	for name, fault := range leaderFaults {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := kurrenttest.New(t, kurrenttest.Config{})
 				l := openIn(t, c.NewClient(), c.NodeURI(0), kurrent.Options{Watch: 10 * time.Minute})
 				f := startFollower(t, l)
@@ -225,7 +225,7 @@ func TestIdleLogFollowsTheLeader(t *testing.T) {
 func TestFailedGossipCallDoesNotDelayFailover(t *testing.T) {
 	soaktest.SkipShort(t)
 	const gossipInterval = 250 * time.Millisecond
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		l := openIn(t, c.NewClient(), c.URI(), kurrent.Options{}).(*kurrent.Log)
 		for election := range 60 {
@@ -243,7 +243,7 @@ func TestFailedGossipCallDoesNotDelayFailover(t *testing.T) {
 
 // TestCallsLeaveAFrozenLeader fills the connection's buffers, so that not even a goodbye gets through.
 func TestCallsLeaveAFrozenLeader(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		l := openIn(t, c.NewClient(), c.URI(), kurrent.Options{})
 		big := eventstest.Draft("A")
@@ -265,7 +265,7 @@ func TestCallsLeaveAFrozenLeader(t *testing.T) {
 }
 
 func TestSlowLeaderIsKept(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		k := c.NewClient()
 		l := openIn(t, k, c.URI(), kurrent.Options{})
@@ -284,7 +284,7 @@ func TestSlowLeaderIsKept(t *testing.T) {
 func TestOpenIgnoresSilentAndIsolatedNodes(t *testing.T) {
 	for _, name := range []string{"frozen", "isolated", "killed"} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := kurrenttest.New(t, kurrenttest.Config{})
 				loseLeader(t, c, leaderFaults[name])
 				began := time.Now()
@@ -298,7 +298,7 @@ func TestOpenIgnoresSilentAndIsolatedNodes(t *testing.T) {
 }
 
 func TestClientsReachTheNewLeaderAtTheirOwnTimes(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		var clients sync.WaitGroup
 		var start []func()
@@ -324,7 +324,7 @@ func TestClientsReachTheNewLeaderAtTheirOwnTimes(t *testing.T) {
 }
 
 func TestLogSurvivesTheLossOfAllNodes(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		c.SetLatency(70 * time.Millisecond)
 		l := openIn(t, c.NewClient(), c.DiscoverURI(), kurrent.Options{})
@@ -349,7 +349,7 @@ func TestLogSurvivesTheLossOfAllNodes(t *testing.T) {
 // TestDeadlinesHoldWhileReconnecting breaks the connections just before several appends, and lets no
 // new connection through.
 func TestDeadlinesHoldWhileReconnecting(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		k := c.NewClient()
 		l := openIn(t, k, c.URI(), kurrent.Options{})
@@ -376,7 +376,7 @@ func TestDeadlinesHoldWhileReconnecting(t *testing.T) {
 }
 
 func TestOnlyAnElectionCountsAsAChangeOfLeader(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		k := c.NewClient()
 		l := openIn(t, k, c.NodeURI(2), kurrent.Options{}).(*kurrent.Log)

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/kurrent/kurrenttest"
@@ -36,7 +36,7 @@ type database struct {
 }
 
 func withDatabase(t *testing.T, test func(*database)) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		db := &database{Cluster: kurrenttest.New(t, kurrenttest.Config{Nodes: 1}), t: t}
 		db.reader = db.connect(db.NewClient(), kurrent.Options{})
 		db.model = db.collect(db.Log().ReadAll(t.Context(), 0, everyEvent))

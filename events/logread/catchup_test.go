@@ -8,10 +8,10 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // A recorder notes the positions that it receives.
@@ -68,7 +68,7 @@ func (l flakyLog) Tail(ctx context.Context, after events.Position, f events.Filt
 func owns(stream string) bool { return stream != "orders" }
 
 func TestScanSkipsForeignStreamsAndReturnsAnOutage(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := Scanner{Log: flakyLog{}, Owns: owns, Logger: slog.New(slog.DiscardHandler)}
 		var seen []events.Position
 		err := s.Scan(t.Context(), 3, 9, events.Filter{}, func(r events.Record) error {
@@ -87,7 +87,7 @@ func TestFollowerContinuesAfterFailures(t *testing.T) {
 		"[3 4 1 2 1]": func(error) (events.Position, bool) { return 0, true },
 		"[3 4]":       func(error) (events.Position, bool) { return 0, false },
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			var seen []events.Position
@@ -106,7 +106,7 @@ func TestFollowerContinuesAfterFailures(t *testing.T) {
 }
 
 func TestCatchUpLeavesNoGapAndReportsProgress(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		needed := &recorder{at: 1}
 		ahead := &recorder{at: 5}
 		behind := &recorder{}

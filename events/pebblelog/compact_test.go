@@ -11,8 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // TestSortedNamesLeaveFewSublevels checks that compactLevel0 limits the sublevels when each table
@@ -37,7 +35,7 @@ func TestSortedNamesLeaveFewSublevels(t *testing.T) {
 // TestCancellingAWaitingCompaction cancels a compaction that Pebble has picked but may not start yet.
 // Pebble would panic on starting it if it had been given the context.
 func TestCancellingAWaitingCompaction(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		scheduler := pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 		opts := &pebble.Options{FS: vfs.NewMem(), DisableAutomaticCompactions: true}
 		opts.Logger = newGuardedFS(opts.FS, slog.New(slog.DiscardHandler))

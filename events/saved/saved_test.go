@@ -22,7 +22,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -299,7 +298,7 @@ func TestTableAnswersOnFullDisk(t *testing.T) {
 }
 
 func TestSnapshotIsSavedWithoutFurtherEvents(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, nil, filepath.Join(t.TempDir(), "snapshot"))
 		for _, c := range []struct {
 			events int

@@ -8,11 +8,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 	"github.com/shardy-network/orchestrator/gateway/mirror"
@@ -58,7 +58,7 @@ func TestChallengesAreBoundedAboveAFullBatch(t *testing.T) {
 }
 
 func TestOnlyATaskThatOthersDelayedIsHandedBackAtItsDeadline(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		set := sharing.NewSet(1)
 		joinWithEndlessCall := func(kind sharing.CallKind) *sharing.Member {
 			m, err := set.Join(1, sandbox.Config{})

@@ -16,9 +16,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
@@ -97,7 +97,7 @@ func TestDownloadFallsBackFromAMirror(t *testing.T) {
 		"the worker is slow": {mirror: fakeSource{data: data, rate: 20e3}, originRate: 20e3, want: 200e3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				origin := &fakeSource{data: data, rate: c.originRate}
 				l := newBlobStore(Config{Server: "https://shardy.example", MaxBlob: 64e6, HTTP: &http.Client{Transport: origin}, Log: slog.New(slog.DiscardHandler)})
 				l.mirrors = &c.mirror

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -75,7 +74,7 @@ var uploadCalls = map[string]func(context.Context, *Client) error{
 
 func TestUploadLeavesAFrozenMember(t *testing.T) {
 	for name, call := range uploadCalls {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			api := dialHandler(t, func(w http.ResponseWriter, r *http.Request) {
 				if r.Host == "anna.invalid" {
 					<-t.Context().Done()
@@ -92,7 +91,7 @@ func TestUploadLeavesAFrozenMember(t *testing.T) {
 }
 
 func TestSlowUploadStaysAtItsMember(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		api := dialHandler(t, func(w http.ResponseWriter, r *http.Request) {
 			if r.Host != "anna.invalid" {
 				t.Errorf("%s received %s", r.Host, r.URL)
@@ -111,7 +110,7 @@ func TestSlowUploadStaysAtItsMember(t *testing.T) {
 }
 
 func TestAdmissionLeavesAFrozenMemberButNotASlowOne(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		api := dialHandler(t, func(w http.ResponseWriter, r *http.Request) {
 			if r.Host == "anna.invalid" {
 				<-t.Context().Done()

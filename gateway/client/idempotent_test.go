@@ -6,11 +6,11 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -33,7 +33,7 @@ func TestUnknownOutcomeNamesTheRequestID(t *testing.T) {
 	} {
 		for _, kind := range []string{"job", "pipeline"} {
 			t.Run(name+"/"+kind, func(t *testing.T) {
-				bubbletest.Run(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					ids, failure := make(chan string, 1000), c.first
 					fail := func(ctx context.Context, id string) (err error) {
 						if err, failure = failure, c.later; err == hangs {
@@ -70,7 +70,7 @@ func TestUnknownOutcomeNamesTheRequestID(t *testing.T) {
 }
 
 func TestBatchNamesTheRequestIDOfAJobWithAnUnknownOutcome(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		attempts := map[string]int{}
 		submit := func(_ context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
 			res := new(operatorv1.SubmitJobsResponse)

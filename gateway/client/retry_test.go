@@ -7,12 +7,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -119,7 +119,7 @@ func duringElection(t *testing.T, lasts, timeout time.Duration, check func(t *te
 		t.Run(name, func(t *testing.T) {
 			for _, failure := range []error{errLogDown, errOldTimeout} {
 				for addresses := 1; addresses <= 2; addresses++ {
-					bubbletest.Run(t, func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
 						e := &election{err: failure, lasts: lasts}
 						ctx, cancel := context.WithTimeout(t.Context(), timeout)
 						defer cancel()
@@ -162,7 +162,7 @@ func TestRetriesEndAtTheCallersDeadline(t *testing.T) {
 }
 
 func TestSlowFailuresCountTowardsTheThirtySeconds(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		e := &election{err: errLogDown, lasts: time.Hour, delay: 9 * time.Second}
 		err := retriedCalls["read"](t.Context(), e.dial(t, 1))
 		if took := time.Since(e.begin); !errors.Is(err, ErrUnavailable) || Reason(err) != "LOG_UNAVAILABLE" || took != retryTimeout {
@@ -175,7 +175,7 @@ func TestSlowFailuresCountTowardsTheThirtySeconds(t *testing.T) {
 func TestFrozenLogIsReportedAtOnceAndCountsTowardsTheThirtySeconds(t *testing.T) {
 	for name, call := range retriedCalls {
 		for addresses := 1; addresses <= 3; addresses++ {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				e := &election{err: errLogDown, lasts: time.Hour, delay: 10 * time.Second}
 				err := call(t.Context(), e.dial(t, addresses))
 				took := time.Since(e.begin)
@@ -188,7 +188,7 @@ func TestFrozenLogIsReportedAtOnceAndCountsTowardsTheThirtySeconds(t *testing.T)
 }
 
 func TestSilentMemberIsRetriedIfTheOtherIsDown(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		e := &election{err: errLogDown, lasts: 8 * time.Second, delay: 10 * time.Second}
 		if err := retriedCalls["read"](t.Context(), e.dialAt(t, "http://anna.invalid", "http://down.invalid")); err != nil || len(e.messages) != 2 {
 			t.Errorf("%v after %s and the messages %q", err, time.Since(e.begin), e.messages)
@@ -199,7 +199,7 @@ func TestSilentMemberIsRetriedIfTheOtherIsDown(t *testing.T) {
 func TestTransfersOfAServedClientOutlastALongOutage(t *testing.T) {
 	soaktest.SkipShort(t)
 	for _, name := range []string{"upload", "stream"} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			e := &election{err: errLogDown}
 			c := e.dial(t, 1)
 			if err := retriedCalls["submission"](t.Context(), c); err != nil {
@@ -216,7 +216,7 @@ func TestTransfersOfAServedClientOutlastALongOutage(t *testing.T) {
 func TestCancellationIsRetriedOnlyIfItWasNotExecuted(t *testing.T) {
 	for addresses := 1; addresses <= 2; addresses++ {
 		for failure, retried := range map[error]bool{errNotExecuted: true, errLogDown: false, errOldTimeout: false} {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				e := &election{err: failure, lasts: time.Second}
 				_, err := e.dial(t, addresses).CancelJob(t.Context(), &operatorv1.CancelJobRequest{})
 				if retried && err != nil || !retried && (!errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "may or may not")) {
@@ -228,7 +228,7 @@ func TestCancellationIsRetriedOnlyIfItWasNotExecuted(t *testing.T) {
 }
 
 func TestOtherFailuresAreNotRetried(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		e := &election{err: serverError(connect.CodeUnavailable, "BLOBS_UNAVAILABLE", nil), lasts: time.Second}
 		if err := retriedCalls["read"](t.Context(), e.dial(t, 1)); err == nil || time.Since(e.begin) != 0 {
 			t.Errorf("%v after %s", err, time.Since(e.begin))
@@ -238,7 +238,7 @@ func TestOtherFailuresAreNotRetried(t *testing.T) {
 
 func TestBatchRepeatsOnlyItsUnavailableJobs(t *testing.T) {
 	for _, recovers := range []bool{true, false} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			attempts := map[string]int{} // by request ID
 			submit := func(_ context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
 				res := new(operatorv1.SubmitJobsResponse)

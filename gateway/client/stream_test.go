@@ -7,12 +7,12 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -42,7 +42,7 @@ func TestDownloadWithoutProgressBacksOffAndGivesUp(t *testing.T) {
 	soaktest.SkipShort(t)
 	for _, addresses := range [][]string{{"http://anna.invalid"}, {"http://anna.invalid", "http://bert.invalid"}} {
 		for _, data := range []string{"", "the same first part"} {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				messages, err := downloadFrom(t, addresses, func(call int, out *outputStream) error {
 					if call > 300 {
 						return connect.NewError(connect.CodeAborted, errors.New("too many calls"))
@@ -59,7 +59,7 @@ func TestDownloadWithoutProgressBacksOffAndGivesUp(t *testing.T) {
 }
 
 func TestHeartbeatEndsTheOutageOfAnIdleDownload(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, err := downloadFrom(t, []string{"http://anna.invalid"}, func(call int, out *outputStream) error {
 			_ = out.Send(&operatorv1.DownloadOutputResponse{})
 			time.Sleep(15 * time.Second)
@@ -76,7 +76,7 @@ func TestHeartbeatEndsTheOutageOfAnIdleDownload(t *testing.T) {
 }
 
 func TestResultsResumeAtTheLastCursor(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		api := dialHandler(t, connect.NewServerStreamHandlerSimple(op.PipelineOutcomeServiceWatchResultsProcedure,
 			func(_ context.Context, req *operatorv1.WatchResultsRequest, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
 				if req.Cursor == 3 {
@@ -136,7 +136,7 @@ func TestResultsWithoutProgressBackOffAndGiveUp(t *testing.T) {
 				_ = out.Send(&operatorv1.WatchResultsResponse{Results: []*operatorv1.ChunkResult{{}}, Cursor: 4})
 			},
 		} {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				messages, err := resultsFrom(t, addresses, func(_ int, out *resultsStream) error {
 					fail(out)
 					return typed
@@ -151,7 +151,7 @@ func TestResultsWithoutProgressBackOffAndGiveUp(t *testing.T) {
 
 func TestIdleResultsOutlastAProxyThatCutsThem(t *testing.T) {
 	for _, heartbeats := range []int{0, 2} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			messages, err := resultsFrom(t, []string{"http://anna.invalid"}, func(call int, out *resultsStream) error {
 				for range heartbeats {
 					time.Sleep(15 * time.Second)
@@ -180,7 +180,7 @@ func TestOutageIsReportedAfterOneThatWasAbandoned(t *testing.T) {
 			return err
 		},
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			api := dialHandler(t, func(w http.ResponseWriter, r *http.Request) {
 				_, _ = io.Copy(io.Discard, r.Body)
 				_ = connect.NewErrorWriter().Write(w, r, errStoreDown)
@@ -202,7 +202,7 @@ func TestOutageIsReportedAfterOneThatWasAbandoned(t *testing.T) {
 }
 
 func TestFailedChunksReadsEveryPage(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		api := dialHandler(t, connect.NewUnaryHandlerSimple(op.PipelineOutcomeServiceListFailedChunksProcedure,
 			func(_ context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
 				if req.PageSize != 500 {

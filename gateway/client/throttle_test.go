@@ -4,11 +4,11 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -20,7 +20,7 @@ func TestRateLimitIsNotAnOutage(t *testing.T) {
 		for addresses := 1; addresses <= 2; addresses++ {
 			for _, reason := range []string{"RATE", "BUSY", "STREAMS"} {
 				refusal := serverError(connect.CodeResourceExhausted, reason, nil)
-				bubbletest.Run(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					e := &election{err: refusal, lasts: 40 * time.Second}
 					err := call(t.Context(), e.dial(t, addresses))
 					late := time.Since(e.begin) - e.lasts
@@ -36,7 +36,7 @@ func TestRateLimitIsNotAnOutage(t *testing.T) {
 func TestWaitForARateLimitEnds(t *testing.T) {
 	soaktest.SkipShort(t)
 	for name, call := range retriedCalls {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			e := &election{err: errRate, lasts: time.Hour}
 			err := call(t.Context(), e.dial(t, 1))
 			if took := time.Since(e.begin); Reason(err) != "RATE" || took.Truncate(time.Minute) != throttleTimeout {
@@ -47,7 +47,7 @@ func TestWaitForARateLimitEnds(t *testing.T) {
 }
 
 func TestRateLimitOfAProxyIsAwaited(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		c := dialHandler(t, func(w http.ResponseWriter, _ *http.Request) {
 			if time.Since(begin) < 5*time.Second {

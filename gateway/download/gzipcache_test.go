@@ -9,9 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 var text = bytes.Repeat([]byte("0123456789"), 100_000)
@@ -72,7 +71,7 @@ func TestEachTrickleCanBeDecoded(t *testing.T) {
 }
 
 func TestSlowCompressionServesOnlyLaterRequests(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := &countingCache{GzipCache: NewGzipCache(10e6)}
 		proceed := make(chan struct{})
 		data, release := c.Get(sha256.Sum256(text), int64(len(text)), func() (io.ReadCloser, error) {
@@ -91,7 +90,7 @@ func TestSlowCompressionServesOnlyLaterRequests(t *testing.T) {
 }
 
 func TestFullCacheWaitsForIdleEntries(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := &countingCache{GzipCache: NewGzipCache(int64(len(text)) + entryBytes)}
 		_, release := c.Get(sha256.Sum256(text), int64(len(text)), func() (io.ReadCloser, error) { return nil, io.ErrClosedPipe })
 		release()

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
@@ -54,7 +53,7 @@ func TestFullLinkServesSomeDownloadsFirst(t *testing.T) {
 		"behind slow readers":   {rate: 100e6, others: 50, otherRate: 40e3, median: 125, last: 200}, // Equal shares would take 125 s.
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				l := &link{busy: make(chan struct{}, 1)}
 				for i := range c.others {
 					go l.fetch(t.Context(), 1000+i, 1e9, c.otherRate)
@@ -86,7 +85,7 @@ func TestFullLinkServesSomeDownloadsFirst(t *testing.T) {
 }
 
 func TestOneAddressCannotFillTheQueue(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &link{busy: make(chan struct{}, 1)}
 		for range 200 {
 			go l.fetch(t.Context(), 1, 10e6, 100e6)

@@ -7,13 +7,13 @@ import (
 	"net/http"
 	"net/netip"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -38,7 +38,7 @@ func TestAddressOf(t *testing.T) {
 // When the table is full, new addresses share one limit, and idle clients are evicted.
 func TestFullAnonymousClientTable(t *testing.T) {
 	soaktest.SkipShort(t)
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		vs := newAnonymousClients(AnonymousLimits{Rate: 1, Burst: 10, Requests: 1 << 20}.withDefaults())
 		address := func(i int) netip.Prefix {
 			return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), 32)
@@ -80,7 +80,7 @@ func TestFullAnonymousClientTable(t *testing.T) {
 }
 
 func TestSemaphore(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		q := make(semaphore, 1)
 		if err := q.acquire(t.Context()); err != nil {
 			t.Fatal(err)
@@ -235,7 +235,7 @@ func TestInFlightResponseBytesAreBounded(t *testing.T) {
 // A rate limit error states when the next request will be accepted, taking later charges into
 // account.
 func TestRateLimitErrorHasRetryDelay(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		v := newAnonymousClients(AnonymousLimits{Rate: 4, Burst: 10}.withDefaults()).newClient(false)
 		for range 10 {
 			if err := v.spend(1); err != nil {

@@ -6,12 +6,12 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -132,7 +132,7 @@ func TestGetBlocksIsCharged(t *testing.T) {
 		"not found": {0, 0, 0, 0, 0, connect.CodeNotFound},
 		"cancelled": {300, 0, 0, 100, 7, connect.CodeCanceled},
 	} {
-		bubbletest.Run(t, func(t *testing.T) { // The fake clock keeps the rate limiter from refilling.
+		synctest.Test(t, func(t *testing.T) { // The fake clock keeps the rate limiter from refilling.
 			l := &sizedChain{sizes: make([]int, c.blocks)}
 			for i := range l.sizes {
 				l.sizes[i] = c.size

@@ -4,15 +4,15 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/blobs"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 func TestOnlyIdleUploadsGiveWayAtTheLimits(t *testing.T) {
 	for count, size := range map[int]uint64{maxOpenUploads: 1, 8: maxOpenUploadBytes / 8} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			open := newOpenUploads()
 			var dropped []uint64
 			enter := func(scope string, i int) (func(), error) {

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
@@ -21,7 +22,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/token"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/client"
@@ -248,7 +248,7 @@ func (l *sharedLog) startMember(t *testing.T, cfg operator.Config) (*operator.AP
 }
 
 func withSharedLog(t *testing.T, test func(*testing.T, *sharedLog, *operator.API)) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := &sharedLog{Log: memlog.New()}
 		defer log.Close()
 		api, err := log.startMember(t, configWithTokens())

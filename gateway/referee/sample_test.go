@@ -5,12 +5,12 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -124,7 +124,7 @@ func TestAbandonedSampleLeavesTheModuleCompiled(t *testing.T) {
 }
 
 func TestSamplesKeepHalfOfTheBudget(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newCPUBudget(constant(12 * time.Second))
 		var samples, others int
 		for range 6000 {

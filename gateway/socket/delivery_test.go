@@ -4,9 +4,8 @@ import (
 	"bytes"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 func TestMarksConfirmALongMessage(t *testing.T) {
@@ -31,7 +30,7 @@ func TestMarksConfirmALongMessage(t *testing.T) {
 }
 
 func TestRateExcludesTheRoundTripAndFalseMarks(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const size, rtt = 250_000, 100 * time.Millisecond
 		var d deliveryTracker
 		d.advance(size, d.begin(size))

@@ -21,7 +21,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -76,7 +75,7 @@ type player struct {
 
 // play runs a test on a stage with n validators, none of which has started.
 func play(t *testing.T, n int, test func(*stage)) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &stage{t: t, dir: t.TempDir(), votes: map[uint64]string{}, signed: map[string]string{}, accused: map[Key]int{}}
 		seeds := make([]int, n)
 		for i := range seeds {

@@ -10,13 +10,13 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -363,7 +363,7 @@ func (c *counter) Reset(context.Context) error { return nil }
 
 // TestPacerLimitsCPUShare checks the ratio of work time to elapsed time.
 func TestPacerLimitsCPUShare(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(0.2, time.Now, nil)
 		begin := time.Now()
 		var all sync.WaitGroup

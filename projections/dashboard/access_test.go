@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -212,7 +212,7 @@ func TestLoginLimitIsPerClientAddress(t *testing.T) {
 
 func TestLoginLimiterResetsEachMinuteAndIsBounded(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := newLoginLimiter(2)
 		for i := range 3 {
 			if ok := a.allow("1.2.3.4"); ok != (i < 2) {
@@ -234,7 +234,7 @@ func TestLoginLimiterResetsEachMinuteAndIsBounded(t *testing.T) {
 
 func TestSessionsEndAndStayBounded(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newSessionStore(Limits{Sessions: 3, SessionAge: time.Hour})
 		var ids []string
 		for i := range 5 {
@@ -273,7 +273,7 @@ func TestSessionsEndAndStayBounded(t *testing.T) {
 // Two processes share a login key, and a third has a different one.
 func TestSessionIsValidOnProcessesWithSameKey(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		process := func(key byte) *sessionStore {
 			s := newSessionStore(Limits{Sessions: 3, SessionAge: time.Hour})
 			var err error

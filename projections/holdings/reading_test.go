@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -24,7 +23,7 @@ func (slowStore) Size(ctx context.Context, _ [32]byte) (int64, error) {
 }
 
 func TestIndexReportsAnUnfinishedRead(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		x := newFixture(t)
 		x.store = slowStore{}
 		x.verified("first", "ann", "input", "output")

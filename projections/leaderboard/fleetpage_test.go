@@ -6,9 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 func get(p *Page, path string) *httptest.ResponseRecorder {
@@ -50,7 +49,7 @@ func TestProjectPageOmitsPrivateOrIncompleteFigures(t *testing.T) {
 }
 
 func TestCallersShareOneLoad(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		loads := 0
 		p := New(Config{Load: func(context.Context) (Figures, error) {
 			loads++

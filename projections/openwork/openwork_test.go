@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -288,7 +287,7 @@ func TestInvalidCheckpointsAreIgnored(t *testing.T) {
 	}
 }
 
-func TestApplyWritesCheckpoints(t *testing.T) { bubbletest.Run(t, testApplyWritesCheckpoints) }
+func TestApplyWritesCheckpoints(t *testing.T) { synctest.Test(t, testApplyWritesCheckpoints) }
 
 func testApplyWritesCheckpoints(t *testing.T) {
 	l, path := memlog.New(), filepath.Join(t.TempDir(), "open-work")

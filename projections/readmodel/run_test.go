@@ -9,11 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/projections"
@@ -224,7 +224,7 @@ func TestNewDatabaseIsPartialUntilCaughtUp(t *testing.T) {
 // TestFindVerdictsCatchesUp checks that a verdict is found as soon as it is in the log.
 func TestFindVerdictsCatchesUp(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := newFixture(t)
 		index := readmodel.NewVerdictIndex(h.model, h.runner)
 		for i := range 20 {
@@ -240,7 +240,7 @@ func TestFindVerdictsCatchesUp(t *testing.T) {
 
 func TestFindVerdictsWaitsOnceForStalledModel(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := newFixture(t)
 		model, err := readmodel.Open(t.Context(), "", h.log, readmodel.Options{})
 		if err != nil {

@@ -5,10 +5,10 @@ import (
 	"crypto/rand"
 	"iter"
 	"testing"
+	"testing/synctest"
 
 	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -48,7 +48,7 @@ func (l *testLog) set(name string, s *eventv1.TenantSettings) {
 }
 
 func TestPublishedChangeAppliesAtAnotherMember(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := newLog(t)
 		here, there := tenants.NewDirectory(log, true), tenants.NewDirectory(log, true)
 		for i, name := range []string{tenant.Defaults, "acme", "acme"} {

@@ -10,10 +10,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -147,7 +147,7 @@ func (suspensions) SetTenantWeight(string, uint32)   {}
 func (s suspensions) SuspendTenant(_, reason string) { s <- reason }
 
 func TestFuelReturnsAtMidnight(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until((tenants.Today() + 1).Time().Add(-time.Minute)))
 		log, today := newLog(t), tenants.Today()
 		log.set("*", &eventv1.TenantSettings{MaxFuelPerDay: new(uint64(5))})
@@ -175,7 +175,7 @@ func (s *acmeStorage) AllStoredBytes(context.Context) (map[string]uint64, error)
 }
 
 func TestStoredBytesSuspendTenantWithoutOpenJob(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log, storage, told := newLog(t), new(acmeStorage), make(suspensions, 9)
 		log.set("acme", &eventv1.TenantSettings{MaxStoredBytes: new(uint64(5))})
 		log.write("job-a", submitted("acme", time.Now()), &eventv1.TaskVerified{})

@@ -4,14 +4,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // The tree signs immediately after SignEvery leaves, otherwise after SignAfter, and never while it
 // is unchanged.
 func TestSigningSchedule(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newSliceLog(2000)
 		m := newMemoryStorage()
 		tree, err := Open(t.Context(), "", s, testKey(1), Options{storage: m, SignEvery: 1000, SignAfter: 5 * time.Second, Logger: quiet})
@@ -62,7 +60,7 @@ func TestSigningSchedule(t *testing.T) {
 
 // A failed write is retried in the background.
 func TestFailedWritesAreRetried(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newSliceLog(300)
 		f := &faultyStorage{memoryStorage: newMemoryStorage(), dead: true}
 		tree, err := Open(t.Context(), "", s, testKey(1), Options{storage: f, Logger: quiet})

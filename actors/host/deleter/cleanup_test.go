@@ -25,7 +25,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/verification/ringer"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/manifest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/projections/audit"
@@ -52,7 +51,7 @@ type fleet struct {
 }
 
 func runFleet(t *testing.T, length uint64, test func(*testing.T, *fleet)) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.segments = true
 		f := &fleet{member: w.start("a", true), length: length, states: map[string]bool{}}

@@ -18,7 +18,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -50,7 +49,7 @@ func TestConcurrentUseKeepsItsContent(t *testing.T) {
 			outcomes := map[string]int{}
 			for storeAt := range steps {
 				for useAt := storeAt; useAt < steps; useAt++ {
-					bubbletest.Run(t, func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
 						outcome, stored := interleave(t, prepare, at, storeAt, useAt)
 						if outcomes[outcome]++; !stored {
 							t.Errorf("%s at %s, stored at step %d and used at step %d: %s, but the content is gone", name, at, storeAt, useAt, outcome)
@@ -118,7 +117,7 @@ func interleave(t *testing.T, prepare func(*member) func() error, at string, sto
 func TestDeletionContinuesAfterCrash(t *testing.T) {
 	soaktest.SkipShort(t)
 	for crashAt, finished := 0, false; !finished; crashAt++ {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t)
 			w.turns = make(chan struct{})
 			m := w.start("a", true)
@@ -156,7 +155,7 @@ func TestDeletionContinuesAfterCrash(t *testing.T) {
 // TestTruncatedListIsCompleted also covers chunks that never became jobs, which only their manifest names.
 func TestTruncatedListIsCompleted(t *testing.T) {
 	soaktest.SkipShort(t)
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.turns = make(chan struct{})
 		m := w.start("a", true)
@@ -190,7 +189,7 @@ func TestTruncatedListIsCompleted(t *testing.T) {
 }
 
 func TestSuccessorWaitsUntilTheMemberIsLost(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.turns = make(chan struct{})
 		for _, node := range []string{"a", "b"} {
@@ -221,7 +220,7 @@ func TestSuccessorWaitsUntilTheMemberIsLost(t *testing.T) {
 }
 
 func TestDeletionDoesNotWaitForTheIndexOfAnEarlierLeader(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		var leader atomic.Value
 		leader.Store("lean")
@@ -247,7 +246,7 @@ func TestDeletionDoesNotWaitForTheIndexOfAnEarlierLeader(t *testing.T) {
 }
 
 func TestRingersGoWithTheirOriginal(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		m := w.start("a", true)
 		m.ended("original", "ann", secret)
@@ -271,7 +270,7 @@ func TestRingersGoWithTheirOriginal(t *testing.T) {
 }
 
 func TestRetention(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.retention = 100 * time.Second
 		m := w.start("a", true)
@@ -326,7 +325,7 @@ func TestTotalsDoNotDependOnARestart(t *testing.T) {
 	}
 	var all []*eventv1.DeletionTotals
 	for steps, interrupted := int64(0), true; interrupted && !t.Failed(); steps++ {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t)
 			var left atomic.Int64
 			left.Store(steps + 1) // The first command is the request.

@@ -24,7 +24,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	"github.com/shardy-network/orchestrator/projections/audit/audittest"
@@ -168,7 +167,7 @@ func (m *member) addRandomWork(random *rand.Rand, name string, contents []string
 func TestDropsChangeNoDeletion(t *testing.T) {
 	for seed := range uint64(*dropSeeds) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) { deleteBetweenDrops(t, rand.New(rand.NewPCG(seed, 1))) })
+			synctest.Test(t, func(t *testing.T) { deleteBetweenDrops(t, rand.New(rand.NewPCG(seed, 1))) })
 		})
 	}
 }
@@ -272,7 +271,7 @@ func (b *backedUpLog) wantErasures(latest [][32]byte) {
 func TestJobStaysUntilItsUploadIsReleased(t *testing.T) {
 	for name, failsFor := range map[string]time.Duration{"running": skipAfter / 2, "postponed": skipAfter + pollEvery} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
 				w.refuse = func(to actors.Address) error {
 					if to.Room == actors.ContentType {
@@ -306,7 +305,7 @@ func TestJobStaysUntilItsUploadIsReleased(t *testing.T) {
 }
 
 func TestGateContinuesAfterItsDeletionWasDropped(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.turns = make(chan struct{})
 		m := w.start("a", true)
@@ -341,7 +340,7 @@ func TestGateContinuesAfterItsDeletionWasDropped(t *testing.T) {
 }
 
 func TestPausedRequestDoesNotTakeDroppedNumber(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		m := w.start("a", true)
 		paused := w.start("a", false)
@@ -490,7 +489,7 @@ func TestJobInSegmentsOutlastsItsSegments(t *testing.T) {
 // A command can wait in the network while its work is deleted by a repetition, dropped, and submitted again. A new log
 // stands for the one after the drop.
 func TestDelayedDeletionSparesNewWorkWithTheSameID(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		job, pipeline := actors.JobAddress(idOf("job")), actors.PipelineAddress(idOf("pipeline"))
 		runWork := func() *member {
 			time.Sleep(time.Second)

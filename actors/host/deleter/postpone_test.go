@@ -18,7 +18,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/segment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -54,7 +53,7 @@ func (m *member) wantPostponed(id string, want bool) {
 func TestFailingDeletionLetsOthersPassAndIsRetried(t *testing.T) {
 	for _, damaged := range []string{"store", actors.PipelineType, actors.JobType, actors.ContentType} {
 		t.Run(damaged, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) { failAndRepair(t, damaged) })
+			synctest.Test(t, func(t *testing.T) { failAndRepair(t, damaged) })
 		})
 	}
 }
@@ -126,7 +125,7 @@ func (w *world) count(eventType string) (n int64) {
 func TestDeletionDoesNotOverfillTheDisk(t *testing.T) {
 	const jobs = 3 * minCommands
 	for _, freedPerJob := range []int64{bytesPerCommand, 0} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t)
 			var capacity atomic.Int64
 			capacity.Store(minCommands * bytesPerCommand)
@@ -159,7 +158,7 @@ func TestDeletionDoesNotOverfillTheDisk(t *testing.T) {
 
 // The inputs are large and the jobs many, so the few commands that a full disk allows must reach the uploads.
 func TestFullDiskIsFreedThroughUploads(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const jobs = 3 * minCommands
 		w := newWorld(t)
 		var space atomic.Int64
@@ -184,7 +183,7 @@ func TestFullDiskIsFreedThroughUploads(t *testing.T) {
 
 // Some job fails at any time, but none for long.
 func TestBriefFailuresDoNotPostponeADeletion(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const jobs = 3 * minCommands
 		w := newWorld(t)
 		w.space = func() int64 { return minCommands * bytesPerCommand }
@@ -236,7 +235,7 @@ func (w *world) damageJob(name string) (repair func()) {
 }
 
 func TestRetentionIsPostponedOnceAndContinues(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.retention = time.Minute
 		w.damageJob("damaged")
@@ -266,7 +265,7 @@ func (m *member) submitOrphan(name string) {
 }
 
 func TestDamagedPartPostponesOnlyOneDeletion(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.segments = true
 		repair := w.damageJob("part")
@@ -288,7 +287,7 @@ func TestDamagedPartPostponesOnlyOneDeletion(t *testing.T) {
 }
 
 func TestAutomaticDeletionsLeaveTheLastSpaceToUsers(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.segments = true
 		w.retention = time.Minute

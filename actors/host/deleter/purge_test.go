@@ -5,12 +5,12 @@ import (
 	"io/fs"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
@@ -61,7 +61,7 @@ func (m *member) deleteLarge() string {
 
 func TestLargeDeletionIsPurgedAfterARestartAtAnyStep(t *testing.T) {
 	for steps, more := 0, true; more && !t.Failed(); steps++ {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w, log := newPurgingWorld(t)
 			w.turns = make(chan struct{})
 			m := w.start("a", true)
@@ -82,7 +82,7 @@ func TestLargeDeletionIsPurgedAfterARestartAtAnyStep(t *testing.T) {
 }
 
 func TestFailedPurgeIsRetried(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, log := newPurgingWorld(t)
 		log.readOnly.Store(true)
 		m := w.start("a", true)
@@ -102,7 +102,7 @@ func TestFailedPurgeIsRetried(t *testing.T) {
 }
 
 func TestPostponedDeletionIsPurged(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, log := newPurgingWorld(t)
 		w.refuse = func(to actors.Address) error {
 			if to.ID == idOf("damaged") {
@@ -122,7 +122,7 @@ func TestPostponedDeletionIsPurged(t *testing.T) {
 }
 
 func TestNothingIsLeftToAMemberThatWouldNotPurge(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, log := newPurgingWorld(t)
 		w.rules = func() uint32 { return purgeRules - 1 }
 		m := w.start("a", true)

@@ -6,11 +6,11 @@ import (
 	"iter"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -49,7 +49,7 @@ func (l *stallingLog) Read(ctx context.Context, stream string, span events.Span)
 }
 
 func TestRoundWaitsForAppendWithUnknownOutcome(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		log := &stallingLog{Log: w.log, stream: actors.JobAddress(idOf("new")).Stream()}
 		w.hostLog = log
@@ -70,7 +70,7 @@ func TestRoundWaitsForAppendWithUnknownOutcome(t *testing.T) {
 }
 
 func TestAppendThatArrivesAfterAReadHasMissedItKeepsItsContent(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		log := &stallingLog{Log: w.log, stream: actors.JobAddress(idOf("new")).Stream()}
 		w.hostLog = log
@@ -92,7 +92,7 @@ func TestAppendThatArrivesAfterAReadHasMissedItKeepsItsContent(t *testing.T) {
 }
 
 func TestErasureIsFencedByATakeover(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		paused := make(chan logread.Fence, 1)
 		w.beforeErasure(func(ctx context.Context, _ [][32]byte) error {

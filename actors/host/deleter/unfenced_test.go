@@ -7,13 +7,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -76,7 +76,7 @@ func (m *member) replacedDuring(send func() error) error {
 
 func TestLateSubmissionIsAcknowledgedOnlyWithItsInput(t *testing.T) {
 	for delay, want := range map[time.Duration]error{400 * time.Millisecond: nil, time.Minute: actors.ErrErasing} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w, log := newUnfencedWorld(t)
 			m := w.start("a", false)
 			err := m.replacedDuring(func() error {
@@ -102,7 +102,7 @@ func TestLateSubmissionIsAcknowledgedOnlyWithItsInput(t *testing.T) {
 
 func TestLateResultIsAcknowledgedOnlyWithItsOutput(t *testing.T) {
 	for _, timesOut := range []bool{false, true} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w, log := newUnfencedWorld(t)
 			m := w.start("a", false)
 			task := m.running("new", "bob")
@@ -130,7 +130,7 @@ func TestLateResultIsAcknowledgedOnlyWithItsOutput(t *testing.T) {
 }
 
 func TestSlowAppendOfOtherContentIsAcknowledged(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, log := newUnfencedWorld(t)
 		m := w.start("a", false)
 		m.put("other")
@@ -142,7 +142,7 @@ func TestSlowAppendOfOtherContentIsAcknowledged(t *testing.T) {
 }
 
 func TestPromptAppendIsAcknowledgedWithoutARead(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, log := newUnfencedWorld(t)
 		m := w.start("a", false)
 		time.Sleep(time.Minute + 7*time.Second + time.Millisecond)

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -20,7 +21,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -42,7 +42,7 @@ type scene struct {
 }
 
 func run(t *testing.T, test func(*scene)) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &scene{World: audittest.New(t), t: t}
 		s.horizon = horizon.New(s.Log, quiet)
 		s.policy.Limit = horizon.Limit{Before: time.Now().AddDate(1, 0, 0), Position: math.MaxUint64, Leaves: math.MaxUint64}

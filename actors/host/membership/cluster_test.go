@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -15,7 +16,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
@@ -92,7 +92,7 @@ func (v *testMember) list() (last []string) {
 
 func TestCluster(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := &testNetwork{t: t, log: memlog.New(), members: map[string]*testMember{}}
 		var all []*testMember
 		for _, node := range []string{"a", "b", "c"} {
@@ -147,7 +147,7 @@ func TestCluster(t *testing.T) {
 // A process that was killed is removed soon after its connections break.
 func TestBrokenConnection(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := &testNetwork{t: t, log: memlog.New(), members: map[string]*testMember{}}
 		first, err := a.join("a")
 		if err != nil {
@@ -191,7 +191,7 @@ func (l skewedLog) Read(ctx context.Context, stream string, span events.Span) it
 
 func TestWrongClock(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		a := &testNetwork{t: t, log: skewedLog{log, 1900 * time.Millisecond}, members: map[string]*testMember{}}
 		v, err := a.join("a")

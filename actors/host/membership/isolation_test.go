@@ -7,10 +7,10 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
@@ -40,7 +40,7 @@ func (l *droppingLog) Read(ctx context.Context, stream string, span events.Span)
 
 // withTwoMembers runs a test on an idle cluster in which each member has its own connection to the log.
 func withTwoMembers(t *testing.T, test func(t *testing.T, a *testNetwork, members [2]*testMember, logs [2]*droppingLog)) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log, a := memlog.New(), &testNetwork{t: t, members: map[string]*testMember{}}
 		var members [2]*testMember
 		var logs [2]*droppingLog

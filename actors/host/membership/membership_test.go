@@ -7,12 +7,12 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
@@ -71,7 +71,7 @@ func wantFacts(t *testing.T, log events.Log, types ...string) {
 // next one.
 func TestSingleProcessJoinsAndLeaves(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		for range 2 {
 			begin := time.Now()
@@ -96,7 +96,7 @@ func TestSecondProcessIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, node := range []string{"a", "b"} {
 		t.Run(node, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				log := memlog.New()
 				m, err := join(t, log, "a")
 				if err != nil {
@@ -128,7 +128,7 @@ func TestSecondProcessIsRefused(t *testing.T) {
 // again.
 func TestUnresponsiveProcessIsReplaced(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		first := &logLink{Log: log}
 		m, err := join(t, first, "a")
@@ -155,7 +155,7 @@ func TestUnresponsiveProcessIsReplaced(t *testing.T) {
 // A long outage of the log removes no member.
 func TestLogOutageRemovesNoMember(t *testing.T) {
 	t.Parallel()
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		first := &logLink{Log: log}
 		m, err := join(t, first, "a")

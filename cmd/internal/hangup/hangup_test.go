@@ -7,8 +7,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 func TestOnlyASignalFromAClosingTerminalStops(t *testing.T) {
@@ -26,7 +24,7 @@ func TestOnlyASignalFromAClosingTerminalStops(t *testing.T) {
 		"it is disowned after a reload":    {true, 10 * time.Second, 20 * time.Second, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				signals, reloads, start := make(chan os.Signal, 1), make(chan os.Signal, 1), time.Now()
 				var stopped atomic.Bool
 				go func() {

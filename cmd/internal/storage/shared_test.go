@@ -13,7 +13,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 )
 
@@ -58,7 +57,7 @@ func (l *tailSpy) Tail(ctx context.Context, after events.Position, f events.Filt
 }
 
 func TestRetentionWarnings(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := &tailSpy{Log: newLog(t)}
 		s := Stores{Log: log, Dir: t.TempDir()}
 		must(t, appendIdentity(t.Context(), log, newID()))

@@ -5,11 +5,11 @@ import (
 	"log/slog"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/limits"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -17,7 +17,7 @@ import (
 
 // A worker that every operator has refused exits although its context has not ended.
 func TestBrowserStopsWithoutTheEndOfTheContext(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var f workerFlags
 		cmd := new(cobra.Command)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -4,12 +4,12 @@ import (
 	"context"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/host/horizon"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
@@ -42,7 +42,7 @@ func TestQuestionTakesTheFirstAnswer(t *testing.T) {
 		{fullAfter: 10 * time.Second, ownTakes: time.Hour, want: "full"},
 		{fullAfter: time.Hour, ownTakes: 10 * time.Second, want: "own"},
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			h := leanHoldings{
 				ownIsLive: func() bool { return false },

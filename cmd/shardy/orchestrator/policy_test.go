@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -11,7 +12,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -44,7 +44,7 @@ func TestConfiguredPolicyWaitsOnlyForAnOutage(t *testing.T) {
 		{"an outage that outlasts the process", events.ErrUnavailable, time.Hour, context.DeadlineExceeded},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				entity := &failingPolicyEntity{err: c.failure, until: time.Now().Add(c.lasts)}

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -91,7 +90,7 @@ func (l *stalledLog) Read(ctx context.Context, _ string, _ events.Span) iter.Seq
 }
 
 func TestPublicProofsLimitTheirReadsOfTheLog(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 		tree, err := transparency.Open(t.Context(), t.TempDir(), log, key, transparency.Options{})

@@ -4,15 +4,15 @@ import (
 	"bytes"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
 // Other members begin transfers between the first and the second part of this one.
 func TestStateIsNeverJoinedFromTwoExports(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const size = 2*statePartBytes + 1
 		for others, want := range []error{nil, nil, errNoState} {
 			var x exports

@@ -7,11 +7,11 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -63,7 +63,7 @@ func TestStartIsRepeatedOnlyForTheLog(t *testing.T) {
 		events.ErrDenied:                        1,
 		&unavailableStore{blobs.ErrUnavailable}: 1,
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			attempts := 0
 			err := retryStart(t.Context(), slog.New(slog.DiscardHandler), func(context.Context) error {
 				attempts++

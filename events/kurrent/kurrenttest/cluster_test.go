@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -20,7 +21,6 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/streams"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/kurrent/kurrenttest"
@@ -112,7 +112,7 @@ func (p probe) append() string {
 }
 
 func TestAnswersOfNodesWhenTheLeaderLosesItsPeers(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{FirstStart: 4 * time.Second})
 		old, next, other := newProbe(t, c, 0), newProbe(t, c, 1), newProbe(t, c, 2)
 		expect := func(got, want string) {
@@ -154,7 +154,7 @@ func TestAnswersOfNodesWhenTheLeaderLosesItsPeers(t *testing.T) {
 }
 
 func TestNoLeaderWithoutAMajority(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{Nodes: 5})
 		c.Kill(1)
 		c.Freeze(2)

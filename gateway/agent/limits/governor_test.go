@@ -9,9 +9,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sharing"
 )
 
@@ -89,7 +89,7 @@ func (r *rig) wantShare(after time.Duration, want int) {
 }
 
 func TestEditsApplyUnlessTheyAreBad(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(t, t.TempDir(), `{}`)
 		r.write(`{"cpu-share": 30, "total-memory": 2600}`)
 		r.wantShare(3*time.Second, 30)
@@ -108,7 +108,7 @@ func TestEditsApplyUnlessTheyAreBad(t *testing.T) {
 }
 
 func TestEndlessBenchmarksDoNotLiftTheShare(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(t, t.TempDir(), `{"cpu-share": 30}`)
 		r.benchmarking.Store(true)
 		r.wantShare(time.Second, 100)
@@ -117,7 +117,7 @@ func TestEndlessBenchmarksDoNotLiftTheShare(t *testing.T) {
 }
 
 func TestPauseLastsWhileAnyCauseDoes(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(t, t.TempDir(), `{"only-idle": true}`)
 		r.governor.Pause()
 		r.battery.Store(true)
@@ -135,7 +135,7 @@ func TestPauseLastsWhileAnyCauseDoes(t *testing.T) {
 }
 
 func TestFinishWaitsForTheTasks(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(t, t.TempDir(), `{}`)
 		r.governor.Finish()
 		for _, held := range []int64{1, 0} {
@@ -149,7 +149,7 @@ func TestFinishWaitsForTheTasks(t *testing.T) {
 }
 
 func TestDataLimitSurvivesRestartsUntilTheNextMonth(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		for _, want := range []int{100, 0} {
 			r := start(t, dir, `{"monthly-data": 10}`)
@@ -175,7 +175,7 @@ func TestForeignTextCannotControlTheTerminal(t *testing.T) {
 }
 
 func TestPauseSurvivesRestartsUntilResume(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		r := start(t, dir, `{}`)
 		r.governor.Pause()
@@ -189,7 +189,7 @@ func TestPauseSurvivesRestartsUntilResume(t *testing.T) {
 }
 
 func TestHoursFollowTheTimeZone(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) { // The virtual time begins at midnight in UTC.
+	synctest.Test(t, func(t *testing.T) { // The virtual time begins at midnight in UTC.
 		r := start(t, t.TempDir(), `{"hours": "00:00-06:00"}`)
 		r.wantShare(0, 100)
 		r.offset.Store(9 * 3600)

@@ -7,8 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"testing/synctest"
 )
 
 func knownKeys(t *testing.T) KnownKeys { return KnownKeys(filepath.Join(t.TempDir(), "keys")) }
@@ -26,7 +25,7 @@ func presentAfterRestart(t *testing.T, file KnownKeys, list []*Operator, key byt
 }
 
 func TestKeysAreRememberedAcrossRestarts(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		file := knownKeys(t)
 		presentAfterRestart(t, file, named("b"), 'b', "")
 		presentAfterRestart(t, file, named("ab"), 'b', "presents the same key")
@@ -49,7 +48,7 @@ func TestKeysAreRememberedAcrossRestarts(t *testing.T) {
 }
 
 func TestDamagedKeyFileAdmitsOnlyASingleOperator(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		file := knownKeys(t)
 		if err := os.WriteFile(string(file), []byte("\nabc https://b.example\n"), 0o600); err != nil {
 			t.Fatal(err)

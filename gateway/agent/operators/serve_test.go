@@ -15,13 +15,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/offer"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -142,7 +142,7 @@ func named(names string) (list []*Operator) {
 
 func TestWorkerFollowsFundedOperators(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "operators")
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := new(network)
 		stop := n.start(t, Config{Discovery: n.discovery(t, file)})
 		n.expect(t, "adz", "ad")
@@ -156,7 +156,7 @@ func TestWorkerFollowsFundedOperators(t *testing.T) {
 }
 
 func TestRefusalsAndImpostorsDoNotAffectOthers(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := new(network)
 		list := named("abix")
 		stop := n.start(t, Config{Named: list})
@@ -191,7 +191,7 @@ func TestCachesAreSeparateAndBounded(t *testing.T) {
 
 func TestDiscoveryPrefersOperatorsThatPay(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "operators")
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := &network{unpaid: "b"}
 		d := n.discovery(t, file)
 		d.Limit = 1
@@ -204,7 +204,7 @@ func TestDiscoveryPrefersOperatorsThatPay(t *testing.T) {
 
 func TestWorkerServesAsManyOperatorsAsFit(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "operators")
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := new(network)
 		defer n.start(t, Config{Discovery: n.discovery(t, file)})()
 		n.group.Update(named("xde"), 3)
@@ -219,7 +219,7 @@ func TestWorkerServesAsManyOperatorsAsFit(t *testing.T) {
 }
 
 func TestJoiningAndLeavingDoNotInterruptOthers(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := new(network)
 		defer n.start(t, Config{Named: named("a")})()
 		n.expect(t, "", "a")

@@ -19,7 +19,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -42,7 +41,7 @@ func play(t *testing.T, name string, wallet *Wallet, status int, script func(*sc
 	wallet.Key = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	wallet.Policy.Timeout = DefaultTimeout
 	t.Run(name, func(t *testing.T) {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := &scene{T: t, watcher: NewWatcher(wallet, false), status: status}
 			s.served = map[[32]byte][]byte{}
 			s.kept = map[[32]byte][]byte{}

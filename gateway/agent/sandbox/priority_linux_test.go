@@ -5,9 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 func TestOnlyABackgroundChildHasItsOwnLowSession(t *testing.T) {
@@ -41,7 +40,7 @@ func TestOnlyABackgroundChildHasItsOwnLowSession(t *testing.T) {
 }
 
 func TestOnlyASandboxWithWorkCanBeStarved(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := open(t, Config{Background: true})
 		starvedAfterASecond := func() bool {
 			time.Sleep(time.Second)

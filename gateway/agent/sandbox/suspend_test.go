@@ -3,13 +3,12 @@ package sandbox
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 func TestSuspendedTimeDoesNotCount(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := new(processGroup)
 		ctx, cancel := g.withTimeout(t.Context(), time.Minute)
 		defer cancel()

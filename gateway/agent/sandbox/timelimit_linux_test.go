@@ -3,11 +3,10 @@ package sandbox
 import (
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 func TestStoppedChildOnlyDelaysAResult(t *testing.T) {
@@ -41,7 +40,7 @@ func TestStoppedChildOnlyDelaysAResult(t *testing.T) {
 }
 
 func TestOnlyABlockedChildTimesOutEarly(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for perMille, want := range []time.Duration{stallTimeout, 1000 * time.Minute} {
 			begin := time.Now()
 			used := func() time.Duration { return time.Since(begin) * time.Duration(perMille) / 1000 }

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -50,7 +49,7 @@ func TestLargeTasksShareTheBudget(t *testing.T) {
 }
 
 func TestHeldOutputKeepsAnotherOperatorsLargeCallsWaiting(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := NewSet(4)
 		s.SetBudget(Budget{TotalMiB: 3800, SmallMiB: TaskMiB(512 * mebibyte)})
 		uploader, other := join(t, s, 1), join(t, s, 1)

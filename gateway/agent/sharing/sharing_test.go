@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -72,7 +71,7 @@ func TestLongCallsYieldTheirCoresButAreNeverRepeated(t *testing.T) {
 }
 
 func checkLongCalls(t *testing.T, spare int) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := NewSet(4)
 		s.SetSpare(spare)
 		start := func(m *Member) chan *sandbox.Sandbox {
@@ -106,7 +105,7 @@ func checkLongCalls(t *testing.T, spare int) {
 }
 
 func TestOnlyALongPauseClosesSandboxes(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := NewSet(1)
 		m := join(t, s, 1)
 		boxAfter := func(pause time.Duration) (used *sandbox.Sandbox) {

@@ -7,9 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // memory is a limit. The spool's lock guards it.
@@ -57,7 +56,7 @@ func write(p *Payload, blocks int) error {
 
 func TestPayloadsKeepTheirBytesOrReportTheLoss(t *testing.T) {
 	for seed := range uint64(20) {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			rng, s := rand.New(rand.NewPCG(seed, 0)), newSpool(t, 3, 20)
 			var payloads [6]*Payload
 			var want [6][]byte
@@ -106,7 +105,7 @@ func TestFastStartDoesNotProtectAStalledUpload(t *testing.T) {
 		"all but its end":  {sent: 100},
 		"a resumed upload": {sent: 100, reconnects: true},
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := newSpool(t, 10, 95)
 			hoarder := begin(t, s, 100, false)
 			if err := write(hoarder, c.sent); err != nil {
@@ -132,7 +131,7 @@ func TestFastStartDoesNotProtectAStalledUpload(t *testing.T) {
 }
 
 func TestNewUploadDoesNotDisplaceOneThatWillFinishSoon(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newSpool(t, 0, 50)
 		steady := begin(t, s, 100, false)
 		for range 50 {
@@ -148,7 +147,7 @@ func TestNewUploadDoesNotDisplaceOneThatWillFinishSoon(t *testing.T) {
 }
 
 func TestEqualUploadsFinishAsManyAsFit(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newSpool(t, 0, 100)
 		var all []*Payload
 		for range 20 {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -29,7 +30,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
 	"github.com/shardy-network/orchestrator/actors/workload/wasm/framing"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/manifest"
 	"github.com/shardy-network/orchestrator/events/memlog"
@@ -83,7 +83,7 @@ type world struct {
 }
 
 func run(t *testing.T, test func(*testing.T, *world)) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := &world{
 			t: t, log: memlog.New(), segments: 5, refereeTime: segmentTime,
 			blobs: map[[32]byte][]byte{}, holds: map[[32]byte]map[string]bool{}, open: map[string]bool{},

@@ -13,7 +13,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -67,7 +66,7 @@ func (h *rulingRecorder) Inspect(_ context.Context, to actors.Address) (any, uin
 }
 
 func TestLongRunsWaitOnlyForEachOther(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := &rulingRecorder{begin: time.Now()}
 		r := New(Config{Referee: timedReferee{}, RefereeQueue: 2, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}, h).Referees
 		go r.run(t.Context())
@@ -103,7 +102,7 @@ func TestLongRunsWaitOnlyForEachOther(t *testing.T) {
 }
 
 func TestCancellationEndsALongRun(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := &rulingRecorder{begin: time.Now()}
 		r := New(Config{Referee: timedReferee{}, RefereeQueue: 2, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}, h).Referees
 		go r.run(t.Context())
@@ -121,7 +120,7 @@ func TestCancellationEndsALongRun(t *testing.T) {
 }
 
 func TestVotedFailuresWaitForTheRefereeUntilItConfirmsOne(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := &rulingRecorder{begin: time.Now()}
 		r := New(Config{Referee: timedReferee{}, RefereeQueue: 2, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}, h).Referees
 		go r.run(t.Context())
@@ -155,7 +154,7 @@ func (slowSamples) RunSample(_, wanted context.Context, q sample.Request) sample
 }
 
 func TestLongCheckIsInterruptedOnlyOnce(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cfg := Config{Referee: slowSamples{}, RefereeQueue: 100, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}
 		r := New(cfg, &rulingRecorder{begin: time.Now()}).Referees
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/verification/sample"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -39,7 +38,7 @@ func TestOnlyAFirstCheckContinuesAfterAnInterruption(t *testing.T) {
 		"later check":    {wait: time.Hour, used: 10 * time.Second},
 		"budget is gone": {first: true, wait: math.MaxInt64, used: 10 * time.Second},
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			referee := indebtedSamples{wait: c.wait}
 			cfg := Config{Referee: referee, RefereeQueue: 1, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}
 			r := New(cfg, &rulingRecorder{}).Referees
@@ -70,7 +69,7 @@ func (r queuedSamples) RunSample(ctx, wanted context.Context, q sample.Request) 
 
 // The checks of ten pipelines share one sandbox. Each gets its turn, and none counts as running while it waits for that.
 func TestQueuedFirstCheckStallsAndKeepsItsPosition(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cfg := Config{Referee: queuedSamples{}, RefereeQueue: 1, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}
 		r := New(cfg, &rulingRecorder{}).Referees
 		ctx, cancel := context.WithCancel(t.Context())

@@ -6,11 +6,11 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -156,7 +156,7 @@ func TestColludersCaptureFewJobsInACluster(t *testing.T) {
 		{honest: [3]int{6, 42, 42}, colluders: [3]int{10, 0, 0}}:  4,
 	} {
 		for _, task := range taskTimes {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := newSimCluster(l, task).run(jobs, eventv1.JobKind_JOB_KIND_STANDARD)
 				percent := 100 * float64(c.captured) / float64(c.finished)
 				t.Logf("%v, tasks of %v: %.2f%%", l, task, percent)
@@ -173,7 +173,7 @@ func TestHonestClusterStaysBusy(t *testing.T) {
 	soaktest.SkipShort(t)
 	for _, honest := range [][3]int{{3, 3, 2}, {30, 0, 0}, {40, 15, 5}} {
 		for _, task := range taskTimes {
-			bubbletest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				runs, jobsPerWorker := 1, soaktest.Size(0, 8, 20)
 				if task < time.Second { // Short runs vary by a tenth, because Loans visits maps in a random order.
 					runs = 4

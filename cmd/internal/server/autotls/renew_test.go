@@ -19,11 +19,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
-
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 func TestRetriesRespectLimitsOfAuthority(t *testing.T) {
@@ -97,7 +96,7 @@ func (a *advisor) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 func TestRunningServerFollowsAdviceAndReportsFailure(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		authority := &advisor{revokedAt: time.Now().Add(day)}
 		s := newServer(t.TempDir())
 		s.issuer.directory = "/directory"
@@ -177,7 +176,7 @@ func TestWrongClockDoesNotExhaustWeeklyLimit(t *testing.T) {
 }
 
 func TestCertificateIsStoredWhenDiskRecovers(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "missing")
 		s := newServer(dir)
 		must(t, s.install(newBundle(t, time.Now())))

@@ -10,10 +10,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdtest"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -104,7 +104,7 @@ func TestLinksSwappedInTurnCauseNoError(t *testing.T) {
 
 func TestSignalLoadsBeforeTheNextPoll(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "file")
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		start, loaded, signals := time.Now(), make(chan time.Duration, 1), make(chan os.Signal, 1)
 		w := New(slog.New(slog.DiscardHandler), nil, Source{Files: []string{name}, Load: func() (*eventv1.ConfigReloaded, error) {
 			loaded <- time.Since(start)

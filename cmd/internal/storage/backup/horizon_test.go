@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -23,7 +24,6 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/storage/logcopy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/logread"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
@@ -519,7 +519,7 @@ func TestHorizonWaitsForARun(t *testing.T) {
 }
 
 func TestHorizonDoesNotWaitForEver(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var r Reads
 		r.note(5)
 		time.Sleep(readTimeout + time.Second)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -30,7 +29,7 @@ func (s recordingSource) FinishBackup(_ context.Context, req *operatorv1.FinishB
 func TestScheduleFollowsTheRecordedBackups(t *testing.T) {
 	// The shared coders must not belong to the bubble.
 	newWorld(t).backup(t.TempDir())
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, to, start := newWorld(t), t.TempDir(), time.Now()
 		runFor := func(d time.Duration, during func(*Schedule)) *Schedule {
 			s, err := NewSchedule(t.Context(), ScheduleConfig{

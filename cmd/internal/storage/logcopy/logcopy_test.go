@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host/membership"
@@ -18,7 +19,6 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/storage"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -207,7 +207,7 @@ func eachFault(t *testing.T, err error, written, reads bool, test func(x *fixtur
 	for _, kinds := range [][2]string{{"embedded", "plain"}, {"embedded", "server"}, {"plain", "embedded"}, {"server", "embedded"}} {
 		for at, reached := int64(1), true; reached && !t.Failed(); at++ {
 			t.Run(fmt.Sprint(kinds, written, reads, at), func(t *testing.T) {
-				bubbletest.Run(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					f := &fault{err: err, written: written, reads: reads}
 					from, to := newSide(kinds[0], f), newSide(kinds[1], f)
 					x := newFixture(t, from)
@@ -311,7 +311,7 @@ func TestRefusalsWriteNothingToTheTarget(t *testing.T) {
 			must(x.T, err)
 		},
 	} {
-		bubbletest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			from, to := newSide("plain", new(fault)), newSide("plain", new(fault))
 			x := newFixture(t, from)
 			prepare(x, from, to)

@@ -13,12 +13,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host/hosttest"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/kurrent/kurrenttest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -65,7 +65,7 @@ func TestGoesIdleAfterFaults(t *testing.T) {
 	for seed := first; seed < first+n; seed++ {
 		shape := topology(seed % uint64(topologies))
 		t.Run(fmt.Sprint(seed, "-", shape), func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) { simulate(t, seed, shape) })
+			synctest.Test(t, func(t *testing.T) { simulate(t, seed, shape) })
 		})
 	}
 }

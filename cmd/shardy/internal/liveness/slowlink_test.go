@@ -4,10 +4,10 @@ import (
 	"math/rand/v2"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -28,7 +28,7 @@ func (c slowConn) Read(p []byte) (int, error) {
 // The download takes 160 s, and the time limits of a slot's five attempts add up to 150 s.
 func TestLargeModuleCrossesASlowLink(t *testing.T) {
 	soaktest.SkipShort(t)
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 0))
 		s := newSimulation(t, embedded, random)
 		s.workers = s.workers[:2]

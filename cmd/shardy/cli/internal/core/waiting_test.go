@@ -6,17 +6,17 @@ import (
 	"net/http"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
 
-	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 func TestLongWaitsAreReported(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var stderr bytes.Buffer
 		a := &App{Err: &stderr}
 		wait := func(subject string, d time.Duration) {
@@ -51,7 +51,7 @@ func (frozenServer) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestSlowCallsAreReported(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var stderr bytes.Buffer
 		a := &App{Err: &stderr}
 		api := dial(client.Config{
