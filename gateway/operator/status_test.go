@@ -36,6 +36,7 @@ func TestStatusCountsOnlyAClientsOwnWork(t *testing.T) {
 		got.Head = 0
 		got.MaxPipelineChunks = 0
 		got.Blocks = false
+		want.MaxSharedBytes = 1 << 30 // Every caller learns the limit, which is the default here.
 		if !proto.Equal(got, want) {
 			t.Errorf("%s sees %v, want %v", token, got, want)
 		}
