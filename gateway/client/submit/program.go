@@ -199,10 +199,7 @@ func SharedData(p *Chunks) *sandbox.Shared {
 		return nil
 	}
 	// Any name will do, because a local sandbox receives only this shared data.
-	shared := &sandbox.Shared{Name: [32]byte{1}}
-	for i := range p.Count() {
-		shared.Size += uint64(p.Size(i))
-	}
+	shared := &sandbox.Shared{Name: [32]byte{1}, Size: p.totalSize()}
 	shared.Load = func(context.Context) iter.Seq2[[]byte, error] {
 		return func(yield func([]byte, error) bool) {
 			for _, read := range p.all() {
