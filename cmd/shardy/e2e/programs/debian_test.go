@@ -2,12 +2,14 @@ package programs
 
 import (
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"math"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -132,24 +134,33 @@ func TestDebianProgramsGiveNativeResults(t *testing.T) {
 	}
 }
 
-// jobTime returns the CPU time of one run. It is the difference between two commands that differ only in their number
-// of runs, so it includes neither admission nor compilation.
-func (w workload) jobTime(b *testing.B, engine string) time.Duration {
-	measure := func(runs string) time.Duration {
-		args := []string{site.Binary, "wasm", "bench", "--engine", engine, "--runs", runs}
-		c := command(b, w.dir, w.input, append(args, w.job...)...)
-		if out, err := c.CombinedOutput(); err != nil {
-			b.Fatalf("%v: %v\n%s", c.Args, err, out)
-		}
-		return cpuTime(c.ProcessState)
+// measuredRuns is the number of runs of which a benchmark takes the median. Single runs on a shared machine vary by half.
+const measuredRuns = 5
+
+func (w workload) nativeTime(b *testing.B) time.Duration {
+	times := make([]time.Duration, measuredRuns)
+	for n := range times {
+		_, times[n] = w.runNative(b)
 	}
-	// This run fills the cache of compiled code.
-	output(b, w.dir, w.input, append([]string{site.Binary, "wasm", "run", "--engine", engine}, w.job...)...)
-	return (measure("4") - measure("1")) / 3
+	slices.Sort(times)
+	return times[measuredRuns/2]
 }
 
-// BenchmarkAgainstNative reports each program's CPU time as a multiple of its native one, which it measures just before
-// and after. E2E_BINARY must name a binary with wasmtime.
+// jobTime returns the elapsed time of a run, without admission and compilation. A run has one thread and never waits, so that is
+// its CPU time on an idle machine.
+func (w workload) jobTime(b *testing.B, engine string) time.Duration {
+	args := []string{site.Binary, "wasm", "bench", "--json", "--engine", engine, "--runs", strconv.Itoa(measuredRuns)}
+	var result struct {
+		Median float64 `json:"median_ms"`
+	}
+	if err := json.Unmarshal([]byte(output(b, w.dir, w.input, append(args, w.job...)...)), &result); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(result.Median * float64(time.Millisecond))
+}
+
+// BenchmarkAgainstNative reports each program's time as a multiple of its native CPU time, which it measures just before.
+// E2E_BINARY must name a binary with wasmtime.
 func BenchmarkAgainstNative(b *testing.B) { measureAgainstNative(b, catalog()) }
 
 func BenchmarkAgainstGfortran(b *testing.B) { measureAgainstNative(b, fortranPrograms()) }
@@ -163,10 +174,8 @@ func measureAgainstNative(b *testing.B, programs []program) {
 				w := p.workload(b)
 				var job, native time.Duration
 				for b.Loop() {
-					_, before := w.runNative(b)
+					native += w.nativeTime(b)
 					job += w.jobTime(b, engine)
-					_, after := w.runNative(b)
-					native += (before + after) / 2
 				}
 				ratio := job.Seconds() / native.Seconds()
 				b.ReportMetric(0, "ns/op")
