@@ -43,7 +43,7 @@ var narrowedMain = strings.NewReplacer(
 // refuseStoringExtensions renames the extensions of the runtime that store integers of 4 bytes, since a call does not show the size of
 // its variable. A COMMON block with such a name stays.
 func refuseStoringExtensions(listing string) string {
-	for _, name := range []string{"idate", "itime", "unlink", "chdir", "hostnm"} {
+	for _, name := range []string{"idate", "itime", "unlink", "chdir", "hostnm", "fgetc", "fget", "fputc", "fput"} {
 		if !strings.Contains(listing, "\n@"+name+"_ = ") {
 			listing = regexp.MustCompile(`@`+name+`_\b`).ReplaceAllString(listing, `@"`+name+` is not available with -fdefault-integer-8"`)
 		}
@@ -240,18 +240,25 @@ func (e *fortranEditor) editInstruction(line string, inFirstBlock bool) {
 func (e *fortranEditor) placeLocal(line, name, kind string) {
 	size, _ := e.types().sizeOf(kind)
 	isLarge := size > e.maxStackBytes
+	var blanks uint64
+	if byteArray.MatchString(kind) {
+		blanks = -size % hollerithWord
+	}
 	switch {
 	case isLarge:
 		state := "@" + e.newName()
 		fmt.Fprintf(&e.added, "%s = internal global { ptr, i8 } zeroinitializer\n", state)
 		e.declare("noalias ptr @__shardy_fortran_take_local(ptr, i64)")
 		e.declare("void @__shardy_fortran_return_local(ptr, ptr)")
-		e.emit("%s = call ptr @__shardy_fortran_take_local(ptr %s, i64 %d)", name, state, size)
+		e.emit("%s = call ptr @__shardy_fortran_take_local(ptr %s, i64 %d)", name, state, size+blanks)
 		e.current.exit = append(e.current.exit, fmt.Sprintf("  call void @__shardy_fortran_return_local(ptr %s, ptr %s)", state, name))
-	case byteArray.MatchString(kind) && size%hollerithWord != 0:
-		e.placePadded(name, size)
+	case blanks > 0:
+		e.emit("%s = alloca [%d x i8], align %d", name, size+blanks, hollerithWord)
 	default:
 		e.current.body = append(e.current.body, line)
+	}
+	if blanks > 0 {
+		e.padString(name, size, blanks)
 	}
 	switch isNumber := !strings.ContainsAny(kind, "[{%"); {
 	case isNumber && !isLarge:
@@ -267,12 +274,10 @@ const hollerithWord = 8
 
 var byteArray = regexp.MustCompile(`^\[\d+ x i8\]$`)
 
-// placePadded allocates a string, and fills the rest of its last word with blanks. gfortran does so for a Hollerith argument, which
-// the callee reads as numbers. flang passes a copy on the stack, and the listing does not tell that from other strings.
-func (e *fortranEditor) placePadded(name string, size uint64) {
-	blanks := hollerithWord - size%hollerithWord
+// padString fills the rest of a string's last word with blanks. gfortran does so for a Hollerith argument, which the callee reads
+// as numbers. flang passes a local copy, and the listing does not tell that from other strings.
+func (e *fortranEditor) padString(name string, size, blanks uint64) {
 	end := "%" + e.newName()
-	e.emit("%s = alloca [%d x i8], align %d", name, size+blanks, hollerithWord)
 	e.emit("%s = getelementptr i8, ptr %s, i64 %d", end, name, size)
 	e.emit(`store [%d x i8] c"%s", ptr %s`, blanks, strings.Repeat(" ", int(blanks)), end)
 }

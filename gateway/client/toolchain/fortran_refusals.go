@@ -15,9 +15,19 @@ import (
 var paddedLiteral = strings.Repeat(" ", 66_000)
 
 // flang's scanner takes the end of an operator and the following digits for a real number. It then misses that they begin a
-// literal, such as 4_"Text" or 4HText, and converts it to lower case. The group is such an operator. The other alternatives skip
-// quoted text.
-var literalAfterOperator = regexp.MustCompile(`'[^']*'|"[^"]*"|(\.[a-z]+\.)\d+(?:_["']|[hH])`)
+// literal, such as 4_"Text" or 4HText, and converts it to lower case. The group is such an operator. The first alternatives skip
+// quoted text, but not after a Hollerith constant or a backslash, where a quote may be an ordinary character.
+var literalAfterOperator = regexp.MustCompile(`'[^'\\]*'|"[^"\\]*"|(?:(?:\b\d+[hH]|\\).*?)?(\.[a-z]+\.)\d+(?:_["']|[hH])`)
+
+// operatorBeforeLiteral returns such an operator of a scanned statement, or "".
+func operatorBeforeLiteral(statement string) string {
+	for _, m := range literalAfterOperator.FindAllStringSubmatch(statement, -1) {
+		if m[1] != "" {
+			return m[1]
+		}
+	}
+	return ""
+}
 
 func (t Toolchain) refuseMisreadLiterals(ctx context.Context, args []string, source input) error {
 	// This is the scanner's result, which has a statement on each line.
@@ -31,11 +41,9 @@ func (t Toolchain) refuseMisreadLiterals(ctx context.Context, args []string, sou
 			"its first line with blanks: write it as two literals, joined with //", source.word)
 	}
 	for statement := range strings.Lines(text) {
-		for _, m := range literalAfterOperator.FindAllStringSubmatch(statement, -1) {
-			if m[1] != "" {
-				return fmt.Errorf("%s: flang may convert the literal after %s to lower case in %.120q: put it in parentheses",
-					source.word, m[1], strings.TrimSpace(statement))
-			}
+		if operator := operatorBeforeLiteral(statement); operator != "" {
+			return fmt.Errorf("%s: flang may convert the literal after %s to lower case in %.120q: put it in parentheses",
+				source.word, operator, strings.TrimSpace(statement))
 		}
 	}
 	return nil

@@ -51,6 +51,23 @@ func TestMissingFlangNamesItsInstallation(t *testing.T) {
 	}
 }
 
+func TestLiteralAfterAnOperatorIsFoundOutsideQuotedText(t *testing.T) {
+	for statement, want := range map[string]string{
+		`if(s.ne.4_"text")stop`:                  ".ne.",
+		`callw(4hIt's,s.eq.4htext,'x')`:          ".eq.",
+		`callw(1h",'a',s.eq.1_"text","x")`:       ".eq.",
+		`callw('It\'s',s.eq.4htext,'x')`:         ".eq.",
+		`callw('a"\'',s.eq.4htext,"x")`:          ".eq.",
+		`callw(4hIt's,s.eq.(4hText),'x')`:        "",
+		`callw2h('air.sfc.6hourly',"a.run.01_")`: "",
+		`print*,'6h','air.sfc.6hourly',4hText`:   "",
+	} {
+		if got := operatorBeforeLiteral(statement); got != want {
+			t.Errorf("%s: got %q, want %q", statement, got, want)
+		}
+	}
+}
+
 func TestSizesOfTypes(t *testing.T) {
 	types := newLayouts("%a = type { i8, double, [3 x i16] }\n%\"b c\" = type <{ i8, %a }>\n%loop = type { %loop }\n")
 	for text, want := range map[string]uint64{

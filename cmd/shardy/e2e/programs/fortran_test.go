@@ -176,6 +176,16 @@ func TestGfortransOptionsKeepTheirMeaning(t *testing.T) {
 		end`}, "gfortran -finit-local-zero -frecursive -o p p.f90", "")
 }
 
+func TestHollerithArgumentOffTheStackIsPadded(t *testing.T) {
+	needTools(t)
+	checkBuildsAgree(t, map[string]string{"p.f90": `call words(2HAb, 5HFive!)
+		end
+		subroutine words(k, d)
+		  double precision d
+		  print '(a4, "|", a8, "|")', k, d
+		end`}, "gfortran -std=legacy -fmax-stack-var-size=1 -o p p.f90", "")
+}
+
 func TestStandardOutputKeepsItsOrderUnderAnotherUnit(t *testing.T) {
 	needTools(t)
 	source := "open (9, file='/dev/stdout')\nwrite (9, *) 1\nprint *, 2\nwrite (9, *) 3\nend"
@@ -245,7 +255,7 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 			"function f cannot return",
 		},
 		"lowercase":  {"character(4) :: s = 'Text'\nprint *, s.ne.1_'Text'", "put it in parentheses"},
-		"hollerith":  {"character(4) :: s = 'Text'\nprint *, s.EQ.4HText", "after .eq. to lower case"},
+		"hollerith":  {"character(4) :: s = 'Text'\ncall w(4HIt's, s.EQ.4HText, 'x')", "after .eq. to lower case"},
 		"digits":     {"character(200) :: s = repeat('1', 200)\nread (s, *, round='up') x", "only be read with ROUND='nearest'"},
 		"undeclared": {"implicit none\nprint *, iargc()", "declare it like an external function"},
 		"conversion": {"implicit none\nprint *, int8(1)", "write int(x, 8)"},
