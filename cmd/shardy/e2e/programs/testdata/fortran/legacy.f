@@ -18,6 +18,7 @@ C     OLD FORTRAN WITH GFORTRAN'S EXTENSIONS.
       PRINT *, 'air.sfc.6hourly', "out.run.01_", 'A'.NE.(1_'a')
       CALL KEEP(1)
       CALL KEEP(2)
+      CALL BLOCKS
       X = RAND()
       Y = RAND(0)
       PRINT *, X, Y, IRAND(), IRAND(5), IRAND(1)
@@ -78,4 +79,12 @@ C     BLANKS FILL THE LAST WORD OF A HOLLERITH CONSTANT.
       SUBROUTINE WORDS(K, D)
       DOUBLE PRECISION D
       WRITE (6, '(A4, 1H|, A8, 1H|)') K, D
+      END
+C     A BLOCK MAY HAVE THE NAME OF AN EXTENSION THAT IS NOT CALLED.
+      SUBROUTINE BLOCKS
+      COMMON /TIME/ T
+      COMMON /RAN/ K
+      T = 1.5
+      K = 2
+      PRINT *, T, K
       END

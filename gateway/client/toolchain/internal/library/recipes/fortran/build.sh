@@ -47,6 +47,16 @@ adapt_flang() (
 	sed -i -E -e '/^[a-z].* FORTRAN_PROCEDURE_NAME\((flush|access)\)/,/^}/d' -e 's/^[a-z].* FORTRAN_PROCEDURE_NAME/__attribute__((weak)) &/' extensions.cpp
 )
 
+# Each extension becomes its own member of the archive. Otherwise a call of rand would conflict with a COMMON block named time.
+split_extensions() (
+	cd flang/runtime/shardy || exit
+	local name
+	sed -n -E 's/^WEAK \w+ (\w+)\(.*/\1/p' extensions.c | while read -r name; do
+		sed -E "/^WEAK \w+ $name\(/!s/^WEAK /static /" extensions.c >"extension_$name.c"
+	done
+	rm extensions.c
+)
+
 # The runtime also copies each section that is passed to an array without a descriptor, and copies it back.
 speed_up_assignments() {
 	sed -i -e '/^#include "tools.h"/a #include "shardy/assignment.h"' \
@@ -89,6 +99,7 @@ unpack llvm-toolchain-19 '*/flang/'{runtime,include,lib/Decimal,LICENSE.TXT}
 unpack_gcc libgfortran gcc/fortran/libgfortran.h COPYING3 COPYING.RUNTIME
 configure_libgfortran
 adapt_flang
+split_extensions
 speed_up_assignments
 split_matmul
 compile

@@ -1,5 +1,6 @@
 // This file has the usual intrinsics of gfortran that flang takes for external procedures. A program may define them itself.
 // The address of an omitted argument is null, and the lengths of strings follow the other arguments.
+// build.sh compiles the file once for each of them, so variables that they share must be weak.
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
@@ -14,15 +15,15 @@ int shardy_linux_errno(int);
 #define WEAK __attribute__((weak))
 
 // rand is the "minimal standard" generator of Park and Miller.
-static uint64_t rand_state = 1;
+__attribute__((weak)) uint64_t __shardy_rand_state = 1;
 
-static void seed_rand(int seed) { rand_state = seed ? seed : 123459876; }
+static void seed_rand(int seed) { __shardy_rand_state = seed ? seed : 123459876; }
 
 // A flag of 1 restarts the sequence, and any other but 0 is a seed.
 static int draw(const int *flag) {
   if (flag && *flag) seed_rand(*flag == 1 ? 0 : *flag);
-  rand_state = rand_state * 16807 % INT32_MAX;
-  return rand_state;
+  __shardy_rand_state = __shardy_rand_state * 16807 % INT32_MAX;
+  return __shardy_rand_state;
 }
 
 static float draw_real(const int *flag) { return ((draw(flag) - 1) & ~511u) * 0x1p-31f; }
