@@ -43,7 +43,7 @@ var narrowedMain = strings.NewReplacer(
 // refuseStoringExtensions renames the extensions of the runtime that store integers of 4 bytes, since a call does not show the size of
 // its variable. A COMMON block with such a name stays.
 func refuseStoringExtensions(listing string) string {
-	for _, name := range []string{"idate", "itime", "unlink", "chdir", "hostnm", "fgetc", "fget", "fputc", "fput"} {
+	for _, name := range []string{"idate", "itime", "unlink", "chdir", "hostnm"} {
 		if !strings.Contains(listing, "\n@"+name+"_ = ") {
 			listing = regexp.MustCompile(`@`+name+`_\b`).ReplaceAllString(listing, `@"`+name+` is not available with -fdefault-integer-8"`)
 		}

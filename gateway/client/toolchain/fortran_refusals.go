@@ -16,8 +16,9 @@ var paddedLiteral = strings.Repeat(" ", 66_000)
 
 // flang's scanner takes the end of an operator and the following digits for a real number. It then misses that they begin a
 // literal, such as 4_"Text" or 4HText, and converts it to lower case. The group is such an operator. The first alternatives skip
-// quoted text, but not after a Hollerith constant or a backslash, where a quote may be an ordinary character.
-var literalAfterOperator = regexp.MustCompile(`'[^'\\]*'|"[^"\\]*"|(?:(?:\b\d+[hH]|\\).*?)?(\.[a-z]+\.)\d+(?:_["']|[hH])`)
+// quoted text, in which the scanner's result has escapes. They do not apply after a Hollerith constant, which may contain a quote.
+var literalAfterOperator = regexp.MustCompile(
+	`'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?:\b\d+[hH].*?)?(\.[a-z]+\.)\d+(?:_["']|[hH])`)
 
 // operatorBeforeLiteral returns such an operator of a scanned statement, or "".
 func operatorBeforeLiteral(statement string) string {

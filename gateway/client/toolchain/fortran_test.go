@@ -58,6 +58,8 @@ func TestLiteralAfterAnOperatorIsFoundOutsideQuotedText(t *testing.T) {
 		`callw(1h",'a',s.eq.1_"text","x")`:       ".eq.",
 		`callw('It\'s',s.eq.4htext,'x')`:         ".eq.",
 		`callw('a"\'',s.eq.4htext,"x")`:          ".eq.",
+		`callw('C:\\',s.eq.4htext,'x')`:          ".eq.",
+		`print*,'C:\\','air.sfc.6hourly'`:        "",
 		`callw(4hIt's,s.eq.(4hText),'x')`:        "",
 		`callw2h('air.sfc.6hourly',"a.run.01_")`: "",
 		`print*,'6h','air.sfc.6hourly',4hText`:   "",

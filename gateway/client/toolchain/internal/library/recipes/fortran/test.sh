@@ -6,11 +6,13 @@
 tests=gcc/testsuite/gfortran.dg
 unpack_gcc "$tests"/{arrayio,dtio,inquire,list_read,namelist,streamio}_'[0-9]*'
 
-# Two tests are left out. dtio_14 has a literal that flang would misread, so it is refused. dtio_15 expects gfortran's value of
-# iostat_inquire_internal_unit, which the standard leaves to the compiler.
-gfortran -c "$tests/dtio_14.f90" 2>refusal && exit 1
+# Two tests are refused: dtio_14 has a literal that flang would misread, and list_read_9 calls fputc.
+gfortran "$tests/dtio_14.f90" 2>refusal && exit 1
 grep 'put it in parentheses' refusal
-rm "$tests"/dtio_1[45].f90
+gfortran "$tests/list_read_9.f90" 2>refusal && exit 1
+grep 'undefined symbol: fputc_' refusal
+# dtio_15 is left out. It expects gfortran's value of iostat_inquire_internal_unit, which the standard leaves to the compiler.
+rm "$tests"/{dtio_14,list_read_9,dtio_15}.f90
 
 count=0
 for test in "$tests"/*; do

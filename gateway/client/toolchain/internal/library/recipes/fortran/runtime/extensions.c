@@ -120,19 +120,6 @@ WEAK int hostnm_(char *name, int *status, size_t length) {
   return result;
 }
 
-int _gfortran_fgetc(const int *unit, char *c, size_t length), _gfortran_fputc(const int *unit, char *c, size_t length);
-
-static int with_unit(int (*call)(const int *, char *, size_t), int unit, struct string_and_status a) {
-  int result = call(&unit, a.text, a.length);
-  if (a.status) *a.status = result;
-  return result;
-}
-
-WEAK int fgetc_(const int *unit, char *c, int *status, size_t length) { return with_unit(_gfortran_fgetc, *unit, arguments(c, status, length)); }
-WEAK int fputc_(const int *unit, char *c, int *status, size_t length) { return with_unit(_gfortran_fputc, *unit, arguments(c, status, length)); }
-WEAK int fget_(char *c, int *status, size_t length) { return with_unit(_gfortran_fgetc, 5, arguments(c, status, length)); }
-WEAK int fput_(char *c, int *status, size_t length) { return with_unit(_gfortran_fputc, 6, arguments(c, status, length)); }
-
 WEAK double derf_(const double *x) { return erf(*x); }
 WEAK double derfc_(const double *x) { return erfc(*x); }
 WEAK double dgamma_(const double *x) { return tgamma(*x); }
