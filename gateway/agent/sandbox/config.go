@@ -19,6 +19,8 @@ const (
 	// MaxFuel is the largest fuel limit of a task. It must fit into the signed counter inside a
 	// module.
 	MaxFuel = 1<<62 - 1
+	// NoTimeout is a time limit that leaves the end of a run to its fuel and to the caller's context.
+	NoTimeout = 365 * 24 * time.Hour
 
 	mebibyte = 1 << 20
 	// engineReserve is the address space that the child needs in addition to a module's memory:

@@ -139,7 +139,9 @@ func (r *Runner) sharedData(p *plan.Plan) *sandbox.Shared {
 // load returns the name of a loaded program.
 func (r *Runner) load(ctx context.Context, key programKey) (name [32]byte, err error) {
 	if r.box == nil {
-		r.box, err = sandbox.New(sandbox.Config{MaxPayload: maxPayload, MaxModuleMemory: link.MaxMemory, CacheDir: r.CacheDir})
+		r.box, err = sandbox.New(sandbox.Config{
+			MaxPayload: maxPayload, MaxModuleMemory: link.MaxMemory, CacheDir: r.CacheDir, RunTimeout: sandbox.NoTimeout,
+		})
 		if err != nil {
 			return name, err
 		}

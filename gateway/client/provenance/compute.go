@@ -21,8 +21,6 @@ import (
 )
 
 const (
-	// noTimeout leaves the end of a chunk to its fuel and to the caller's context.
-	noTimeout = 365 * 24 * time.Hour
 	// groupBytes is the default of StageSpec.chunk_bytes for a reduction.
 	groupBytes = 1 << 20
 	// maxChunkBytes is the size of the largest usual chunk, and the max_input_bytes of a file that records none.
@@ -86,7 +84,7 @@ type pool struct {
 func (m Machine) open(stages ...*Program) (pool, error) {
 	config := sandbox.Config{
 		CacheDir:        m.CacheDir,
-		RunTimeout:      noTimeout,
+		RunTimeout:      sandbox.NoTimeout,
 		CompileTimeout:  time.Minute,
 		MaxModuleMemory: 64 << 20,
 		Nice:            -1, // A user waits for the result.

@@ -29,7 +29,7 @@ func (r *runFlags) compare(
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, cmp.Or(r.timeout, noTimeout), sandbox.ErrTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, cmp.Or(r.timeout, sandbox.NoTimeout), sandbox.ErrTimeout)
 	defer cancel()
 	done := a.Waiting("the native build to end")
 	native, err := toolchain.RunNative(ctx, r.native, link.WorkingDirectory(task.original), settings, task.Task)

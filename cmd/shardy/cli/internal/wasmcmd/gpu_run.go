@@ -211,6 +211,7 @@ func runKernelModule(ctx context.Context, k *wgsl.Kernel, module []byte, fuel ui
 	box, err := sandbox.New(sandbox.Config{
 		MaxModuleMemory: max(k.Memory(), 1<<26),
 		MaxPayload:      max(uint64(len(input)), 1<<26),
+		RunTimeout:      sandbox.NoTimeout,
 	})
 	if err != nil {
 		return nil, err

@@ -46,7 +46,7 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 				return err
 			}
 			box := sandbox.Config{
-				Engine: engine, RunTimeout: cmp.Or(timeout, noTimeout), CacheDir: cmdline.CacheDir(cacheDir, "compiled"),
+				Engine: engine, RunTimeout: cmp.Or(timeout, sandbox.NoTimeout), CacheDir: cmdline.CacheDir(cacheDir, "compiled"),
 			}
 			defer a.Waiting("the program to compile and run its initialiser")()
 			taken, err := prepare.TakeSnapshot(ctx, box, module, submit.SharedData(&program.SharedData))

@@ -141,9 +141,6 @@ const (
 	maxOutput = link.MaxMemory
 )
 
-// noTimeout stands for a --run-timeout of 0, because a sandbox always has a time limit.
-const noTimeout = 365 * 24 * time.Hour
-
 // explainTimeout adds the remedy to the error of a run that has exceeded its time limit.
 func explainTimeout(err error) error {
 	if errors.Is(err, sandbox.ErrTimeout) {
@@ -155,7 +152,7 @@ func explainTimeout(err error) error {
 // openSandbox starts a sandbox, and loads the task's module into it.
 func (r *sandboxFlags) openSandbox(ctx context.Context, a *core.App, t *localTask) (*sandbox.Sandbox, error) {
 	box, err := sandbox.New(sandbox.Config{
-		Engine: r.engine, RunTimeout: cmp.Or(r.timeout, noTimeout), MaxModuleMemory: max(t.memory, 1<<26),
+		Engine: r.engine, RunTimeout: cmp.Or(r.timeout, sandbox.NoTimeout), MaxModuleMemory: max(t.memory, 1<<26),
 		MaxPayload: max(uint64(len(t.Input)), t.memory, 1<<26),
 		CacheDir:   cmdline.CacheDir(r.cacheDir, "compiled"), // not a worker's cache, whose size limit may be higher
 	})
