@@ -60,6 +60,7 @@ type receiptQueue struct {
 	started bool            // Welcome has been sent, which no receipt may precede
 	stopped bool            // the session has ended
 	batches []*receiptBatch // results are added to the last batch
+	due     []*receiptBatch // earlier batches, which wait for sendDue
 	timer   *time.Timer     // calls flush; nil until first needed
 }
 
@@ -119,15 +120,25 @@ func (q *receiptQueue) flushLocked() {
 		return
 	}
 	q.stopTimerLocked()
-	batches := q.batches
+	q.due = append(q.due, q.batches...)
 	q.batches = nil
 	// The caller may be an entity's goroutine, which signing must not delay. The gateway closes its pool only after
 	// all sessions have ended, so the pool is open while the queue has not stopped.
-	q.gw.pool.Go(func() {
-		for _, b := range batches {
-			q.send(q.gw.signReceipt(q.key[:], b, time.Now()))
-		}
-	})
+	q.gw.pool.Go(q.sendDue)
+}
+
+// sendDue signs and sends the flushed batches. It holds mu throughout, so that a session that ends has either sent a
+// receipt or still has its batch.
+func (q *receiptQueue) sendDue() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.stopped {
+		return
+	}
+	for _, b := range q.due {
+		q.sendLocked(q.gw.signReceipt(q.key[:], b, time.Now()))
+	}
+	q.due = nil
 }
 
 // inherit takes over the unsigned receipts of the worker's earlier session.
@@ -149,8 +160,8 @@ func (q *receiptQueue) inherit(batches []*receiptBatch) {
 func (q *receiptQueue) take() []*receiptBatch {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	batches := q.batches
-	q.batches = nil
+	batches := append(q.due, q.batches...)
+	q.due, q.batches = nil, nil
 	return batches
 }
 

@@ -177,10 +177,14 @@ func TestDrainWaitsForHeldReceipts(t *testing.T) {
 	m, _ := w.assign("fresh", r.spec(t, []byte("input")))
 	w.expectRecorded(m)
 	draining.Store(true)
-	if err := errors.Join(r.gw.Drain(t.Context()), r.gw.Close()); err != nil {
+	closed := make(chan error, 1)
+	go func() { closed <- errors.Join(r.gw.Drain(t.Context()), r.gw.Close()) }()
+	w.expectReceipt(m)
+	w.expectClose(workerv1.ErrorCode_ERROR_CODE_DRAINING)
+	w.conn.Close() // The gateway waits for that.
+	if err := <-closed; err != nil {
 		t.Fatal(err)
 	}
-	w.expectReceipt(m)
 }
 
 func TestDrainGivesUpOnHeldReceipts(t *testing.T) {
