@@ -194,7 +194,8 @@ func (s *childServer) handle(kind byte, payload []byte) error {
 		if len(payload) < 32 {
 			return fmt.Errorf("%w: load frame of %d bytes", ErrProtocol, len(payload))
 		}
-		if err := limitCPU(uint64(s.cfg.compileSeconds) * uint64(compileTimeFactor(len(payload)))); err != nil {
+		limit := compileLimit(time.Duration(s.cfg.compileSeconds)*time.Second, len(payload))
+		if err := limitCPU(uint64(limit / time.Second)); err != nil {
 			return err
 		}
 		s.buf = nil // the engine keeps the payload, so it cannot be reused

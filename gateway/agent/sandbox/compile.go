@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"time"
 )
 
 // Invariant: a module's cache entry comes from a child that has received no other module and no
@@ -74,20 +73,16 @@ func (s *Sandbox) compileSeparately(ctx context.Context, name [32]byte, module [
 
 // sendModule loads a module, and reports whether the child has a new cache entry for it.
 func (s *Sandbox) sendModule(ctx context.Context, name [32]byte, module []byte) (compiled bool, err error) {
-	ctx, cancel := s.child.withCPULimit(ctx, compileBackstop*s.cfg.compileLimit(module))
+	ctx, cancel := s.child.withCPULimit(ctx, compileBackstop*compileLimit(s.cfg.CompileTimeout, len(module)))
 	defer cancel()
 	reply, err := s.exchange(ctx, frameLoad, name[:], module)
 	switch {
 	case errors.Is(err, ErrTimeout):
-		return false, fmt.Errorf("%w within %s: %w", ErrCompile, s.cfg.compileLimit(module), err)
+		return false, fmt.Errorf("%w within %s: %w", ErrCompile, compileLimit(s.cfg.CompileTimeout, len(module)), err)
 	case err != nil:
 		return false, fmt.Errorf("load: %w", err)
 	}
 	return len(reply) > 0, nil
-}
-
-func (c Config) compileLimit(module []byte) time.Duration {
-	return c.CompileTimeout * time.Duration(compileTimeFactor(len(module)))
 }
 
 // offerEntry sends a cache entry to the child, if it exists. Only a failure of the child is an

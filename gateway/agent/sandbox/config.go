@@ -59,9 +59,8 @@ type Config struct {
 	StartTimeout time.Duration
 	// CompileTimeout limits the CPU time of one compilation, rounded up to whole seconds. Systems
 	// other than Linux allow six times as much elapsed time instead, because the machine may be
-	// busy. A module gets the same time again for every full 2 MiB of its
-	// size. Default 10 s with Wazero, and 20 s with other
-	// engines, which compile more slowly.
+	// busy. A module gets more in proportion to its size, which is the same time again for 2 MiB.
+	// Default 10 s with Wazero, and 20 s with other engines, which compile more slowly.
 	CompileTimeout time.Duration
 	// RunTimeout limits a task that has no timeout of its own. Default 60 s.
 	RunTimeout time.Duration
@@ -145,9 +144,10 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// compileTimeFactor returns the multiple of Config.CompileTimeout that a module of the given size
-// is allowed.
-func compileTimeFactor(size int) int { return 1 + size/(2*mebibyte) }
+// compileLimit returns the time that a module of the given size is allowed, for a Config.CompileTimeout.
+func compileLimit(timeout time.Duration, size int) time.Duration {
+	return timeout + time.Duration(float64(timeout)*float64(size)/(2*mebibyte)).Truncate(time.Second)
+}
 
 func setDefault[T comparable](field *T, value T) {
 	var zero T

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors/workload/wasm"
 )
@@ -70,6 +71,14 @@ func TestActiveSegmentIsEmptyAfterInstantiation(t *testing.T) {
 		r, err := s.Run(t.Context(), Task{Module: name, FuelLimit: 1e6})
 		if err != nil || r.Status != want || want == OK && string(r.Output) != "ap" {
 			t.Errorf("segment %d: %+v, %v", segment, r, err)
+		}
+	}
+}
+
+func TestTimeToCompileGrowsWithTheSize(t *testing.T) {
+	for size, want := range map[int]string{100: "10s", 2*mebibyte - 1: "19s", 2 * mebibyte: "20s", 64 * mebibyte: "5m30s"} {
+		if got := compileLimit(10*time.Second, size); got.String() != want {
+			t.Errorf("%d bytes get %s, want %s", size, got, want)
 		}
 	}
 }
