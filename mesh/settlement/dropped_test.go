@@ -348,6 +348,26 @@ func TestCurrentStateOutlastsDropsAndOldOneIsReplaced(t *testing.T) {
 	h.expectExact()
 }
 
+func TestOldStateThatOwesDroppedJobIsReplaced(t *testing.T) {
+	h := newHistory(t, t.TempDir(), false)
+	h.complete("dropped", "", 3, 4)
+	h.submit("open", "")
+	h.work("open", 3, honest)
+	h.applyLog(1 << 20)
+	must(t, h.s.store())
+	old := h.storage.file
+	h.settleAll()
+	h.drop("dropped")
+	h.switchRules()
+	h.replaceFile(old)
+	if err := h.apply(1 << 20); !errors.Is(err, settle.ErrCheckpoint) {
+		t.Fatalf("got %v, want %v", err, settle.ErrCheckpoint)
+	}
+	h.finishJob("open", 3)
+	h.expectExact()
+	h.expectAccounted()
+}
+
 func TestRebuildThatIsOvertakenStartsAgain(t *testing.T) {
 	h := newRangeHistory(t)
 	h.complete("a", "", 3, 4)
