@@ -254,12 +254,13 @@ func (h *history) recoverIfLost() {
 	}
 }
 
-// applyLog is like the scene's. An old copy of the state may owe a result that has been paid and dropped since. It cannot number that
-// result, and must ask for a recovery.
+// applyLog is like the scene's. An old copy of a state without ranges may owe a result that has been paid and dropped since. It
+// cannot number that result, and must ask for a recovery.
 func (h *history) applyLog(n int) {
 	h.t.Helper()
 	err := h.apply(n)
-	if h.isCopy && errors.Is(err, settle.ErrCheckpoint) {
+	isDrop := func(e entry) bool { return e.stream == actors.HorizonAddress.Stream() }
+	if errors.Is(err, settle.ErrCheckpoint) && h.isCopy && !h.s.settler.PaysRanges() && slices.ContainsFunc(h.entries, isDrop) {
 		h.recoverIfLost()
 		if !h.isCopy {
 			err = h.apply(n)
