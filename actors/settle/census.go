@@ -25,14 +25,9 @@ type Census struct {
 func (s *Settler) NewCensus(set *ledger.Resolved, read func(name [32]byte) ([]byte, error)) (*Census, error) {
 	c := &Census{set: set, numbering: numbering{new(ledgerv1.Numbering)}, numbers: map[resultKey]uint64{}}
 	want := func(job string, r *ledgerv1.Result, _ *ledgerv1.Arrival) { c.numbers[keyOfResult(job, r)] = 0 }
-	for _, name := range s.Pages() {
-		payments, err := readPage(name, read)
-		if err != nil {
-			return nil, fmt.Errorf("reading held payments: %w", err)
-		}
-		visitPayments(payments, want)
+	if err := s.visitUnpaid(want, read); err != nil {
+		return nil, err
 	}
-	s.visitResults(want)
 	for key := range slices.Chunk(s.state.DroppedResults, len(resultKey{})) {
 		c.numbers[resultKey(key)] = 0
 	}
@@ -55,6 +50,26 @@ func (c *Census) Hear(stream string, fact events.Fact) {
 
 // visitor is called with a result and its arrival.
 type visitor func(job string, r *ledgerv1.Result, a *ledgerv1.Arrival)
+
+// Owes reports whether one of the jobs has an unpaid result, which a Census would have to find in the log. The function
+// read is as for NewCensus.
+func (s *Settler) Owes(jobs map[string]bool, read func(name [32]byte) ([]byte, error)) (owes bool, err error) {
+	err = s.visitUnpaid(func(job string, _ *ledgerv1.Result, _ *ledgerv1.Arrival) { owes = owes || jobs[job] }, read)
+	return owes, err
+}
+
+// visitUnpaid is like visitResults, but includes the results in pages.
+func (s *Settler) visitUnpaid(visit visitor, read func(name [32]byte) ([]byte, error)) error {
+	s.visitResults(visit)
+	for _, name := range s.Pages() {
+		payments, err := readPage(name, read)
+		if err != nil {
+			return fmt.Errorf("reading held payments: %w", err)
+		}
+		visitPayments(payments, visit)
+	}
+	return nil
+}
 
 // visitResults visits the unpaid results that are not in pages. It adds the arrivals that an earlier release lacked.
 func (s *Settler) visitResults(visit visitor) {

@@ -64,6 +64,6 @@
 // Whoever drops history from the log MUST respect Debts. The log then keeps every job that a new state would have to
 // pay, and the record by which the state file recognises the log. A gap says how many results it replaces, so the
 // others keep their numbers. A state that has not read up to the log's horizon, such as an old copy, is replaced by
-// Open or Reset. If a gap contradicts the ledger or may hide the beginning of an unrecorded branch, Apply fails with
-// settle.ErrGap, and no later job is paid.
+// Open or Reset. Open also replaces a copy without ranges that still owes a dropped job. If a gap contradicts the ledger or
+// may hide the beginning of an unrecorded branch, Apply fails with settle.ErrGap, and no later job is paid.
 package settlement

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/settle"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/logread"
@@ -76,6 +77,37 @@ func (d *Debts) Unpaid(_ context.Context, jobs []string) ([]bool, error) {
 		s.recoverIfDamaged(err)
 	}
 	return unpaid, err
+}
+
+// owesDroppedJob reports whether a state without ranges has an unpaid result of a job that was dropped after the state was
+// written. Such a state is an old copy, and could never number that result. With ranges, the ledger refuses the payment instead.
+func (s *Settlement) owesDroppedJob(ctx context.Context) (bool, error) {
+	if s.settler.PaysRanges() {
+		return false, nil
+	}
+	dropped := map[string]bool{}
+	drops := events.Filter{Types: []string{events.TypeOf(new(eventv1.HorizonMoved))}}
+	for r, err := range s.config.Log.ReadAll(ctx, s.settler.Position(), drops) {
+		if err != nil {
+			return false, fmt.Errorf("settlement: reading the log: %w", err)
+		}
+		if r.Stream != actors.HorizonAddress.Stream() {
+			continue
+		}
+		fact, err := events.Decode(r)
+		if err != nil {
+			return false, fmt.Errorf("settlement: %w", err)
+		}
+		for _, job := range fact.(*eventv1.HorizonMoved).Jobs {
+			dropped[job] = true
+		}
+	}
+	if len(dropped) == 0 {
+		return false, nil
+	}
+	// A page that cannot be read does not prevent a start. It is reported when its payments are due.
+	owes, _ := s.settler.Owes(dropped, s.pages.read)
+	return owes, nil
 }
 
 // advanceMark moves the state's mark to the last record that it has skipped. The horizon stays before the mark, and

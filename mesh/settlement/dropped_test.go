@@ -360,12 +360,25 @@ func TestOldStateThatOwesDroppedJobIsReplaced(t *testing.T) {
 	h.drop("dropped")
 	h.switchRules()
 	h.replaceFile(old)
-	if err := h.apply(1 << 20); !errors.Is(err, settle.ErrCheckpoint) {
-		t.Fatalf("got %v, want %v", err, settle.ErrCheckpoint)
-	}
+	h.applyLog(1 << 20)
 	h.finishJob("open", 3)
 	h.expectExact()
 	h.expectAccounted()
+}
+
+func TestStateWithoutRangesOutlastsDropOfPaidJob(t *testing.T) {
+	h := newHistory(t, t.TempDir(), false)
+	h.complete("dropped", "", 3, 4)
+	h.submit("open", "")
+	h.work("open", 3, honest)
+	h.settleAll()
+	must(t, h.s.store())
+	position := h.s.Position()
+	h.drop("dropped")
+	h.start()
+	if got := h.s.Position(); got != position {
+		t.Fatalf("the state is at position %d after the start, want %d", got, position)
+	}
 }
 
 func TestRebuildThatIsOvertakenStartsAgain(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -43,7 +42,6 @@ type history struct {
 	due     map[result]bool     // the results of the log's verdicts
 	paid    map[result]int
 	locks   map[string]result // by the name of the escrow that marks a transfer for the result
-	isCopy  bool              // The state comes from an old copy of the file.
 }
 
 // entry is a fact in the log.
@@ -208,7 +206,6 @@ func (h *history) switchRules() {
 func (h *history) replaceFile(file []byte) {
 	h.chain.block()
 	h.storage.file = file
-	h.isCopy = file != nil
 	h.start()
 }
 
@@ -248,25 +245,9 @@ func (h *history) recoverIfLost() {
 	select {
 	case <-h.s.Lost():
 		must(h.t, h.s.Recover(context.Background()))
-		h.isCopy = false
 		h.chain.block()
 	default:
 	}
-}
-
-// applyLog is like the scene's. An old copy of a state without ranges may owe a result that has been paid and dropped since. It
-// cannot number that result, and must ask for a recovery.
-func (h *history) applyLog(n int) {
-	h.t.Helper()
-	err := h.apply(n)
-	isDrop := func(e entry) bool { return e.stream == actors.HorizonAddress.Stream() }
-	if errors.Is(err, settle.ErrCheckpoint) && h.isCopy && !h.s.settler.PaysRanges() && slices.ContainsFunc(h.entries, isDrop) {
-		h.recoverIfLost()
-		if !h.isCopy {
-			err = h.apply(n)
-		}
-	}
-	must(h.t, err)
 }
 
 // applyUnlessFull is like applyLog, but returns false instead of blocking.

@@ -204,8 +204,13 @@ func (s *Settlement) resume(ctx context.Context, b []byte) error {
 	if err := s.checkNotForgotten(s.config.Ledger.State().Height()); err != nil {
 		return err
 	}
+	if !overtaken {
+		if overtaken, err = s.owesDroppedJob(ctx); err != nil {
+			return err
+		}
+	}
 	if overtaken {
-		s.config.Logger.Warn("the settlement state ends before history that was dropped, so the log is read again")
+		s.config.Logger.Warn("the settlement state needs history that was dropped, so the log is read again")
 		return s.createState()
 	}
 	s.header, s.inHistory = t, true
