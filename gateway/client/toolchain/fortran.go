@@ -49,10 +49,19 @@ func (t Toolchain) translateFortran(ctx context.Context, r *request, source inpu
 	case r.goal == text:
 		return t.runFlang(ctx, append(args, "-fsyntax-only", "-x", "f95-cpp-input", source.word))
 	}
-	if err := t.refuseMisreadLiterals(ctx, args, source); err != nil {
+	// This is the scanner's result, which has a statement on each line.
+	scanned, err := t.readFlang(ctx, append(args, "-w", "-E", "-fno-reformat"), source)
+	if err != nil {
+		return err
+	}
+	if err := refuseMisreadLiterals(scanned, args, source); err != nil {
 		return err
 	}
 	listing, err := t.readFlang(ctx, append(args, "-emit-llvm"), source)
+	if err != nil {
+		return err
+	}
+	listing, err = t.resolveIntrinsics(ctx, args, source, scanned, listing, o)
 	if err != nil {
 		return err
 	}

@@ -40,16 +40,9 @@ var narrowedMain = strings.NewReplacer(
 	"@_FortranAProgramEndStatement()\n  ret i64 0", "@_FortranAProgramEndStatement()\n  ret i32 0",
 )
 
-// refuseStoringExtensions renames the extensions of the runtime that store integers of 4 bytes, since a call does not show the size of
-// its variable. A COMMON block with such a name stays.
-func refuseStoringExtensions(listing string) string {
-	for _, name := range []string{"idate", "itime", "unlink", "chdir", "hostnm"} {
-		if !strings.Contains(listing, "\n@"+name+"_ = ") {
-			listing = regexp.MustCompile(`@`+name+`_\b`).ReplaceAllString(listing, `@"`+name+` is not available with -fdefault-integer-8"`)
-		}
-	}
-	return listing
-}
+// storingExtension matches the extensions of the runtime that store integers of 4 bytes. With larger default integers they are
+// refused, since a call does not show the size of its variable. The group is the name.
+var storingExtension = regexp.MustCompile(`@` + extensionPrefix + `(idate|itime|unlink|chdir|hostnm)\b`)
 
 // A procedure is the definition of a function in a listing.
 type procedure struct {
@@ -71,7 +64,7 @@ type fortranEditor struct {
 
 func adaptFortran(listing string, o fortranOptions) (string, error) {
 	if slices.Contains(o.flang, "-fdefault-integer-8") {
-		listing = refuseStoringExtensions(narrowedMain.Replace(listing))
+		listing = storingExtension.ReplaceAllString(narrowedMain.Replace(listing), `@"$1 is not available with -fdefault-integer-8"`)
 	}
 	e := fortranEditor{
 		listingEditor: newListingEditor(listing, "fortran"), fortranOptions: o,
@@ -97,7 +90,7 @@ func adaptFortran(listing string, o fortranOptions) (string, error) {
 		lines = lines[end:]
 	}
 	// As with gfortran, the main program's -std=legacy lets all files write after the end of a file; see statement.cpp of the recipe.
-	if _, isMain := e.procedures[mainProgram]; isMain && o.isLegacy {
+	if _, isMain := e.procedures[mainProgram]; isMain && o.standard == "legacy" {
 		fmt.Fprintln(&e.added, "@__shardy_fortran_is_legacy = hidden global i8 1")
 	}
 	const afterOtherSections = 9

@@ -19,7 +19,7 @@ var (
 	// These options permit what flang accepts anyway, ask for warnings or debugging aids, or only affect the speed.
 	isHarmlessFortranOption = words(`-W.* -pedantic(-errors)? -v -pipe -c -S -M(M?D|P) -ffree-line-length-(\d+|none)
 		-fallow-(argument-mismatch|invalid-boz|leading-underscore) -f(no-)?(range-check|backtrace|dump-core|realloc-lhs)
-		-f(dollar-ok|cray-pointer|all-intrinsics|d-lines-as-comments|dec-(structure|static|intrinsic-ints|math|include))
+		-f(dollar-ok|cray-pointer|d-lines-as-comments|dec-(structure|static|intrinsic-ints|math|include))
 		-f(no-second-underscore|pad-source|no-f2c|align-commons|sign-zero|recursive|record-marker=4)
 		-f(coarray=none|preprocessed)
 		-f(max-(errors|identifier-length|array-constructor)|fpe-summary|message-length|fp-contract|excess-precision)=.*
@@ -35,7 +35,8 @@ var (
 
 	// clang would refuse these for a C file on the same command line, where GCC only warns.
 	isOnlyForFortran = words(`-(no)?cpp -std=(legacy|gnu|f\d+) -f(fixed|free)-.* -f(no-)?(implicit-none|backslash|automatic|range-check)
-		-f(no-)?(backtrace|(second-)?underscor.*|recursive|bounds-check) -f(default|allow|init|max|fpe)-.* -f(check|convert)=.*`)
+		-f(no-)?(backtrace|(second-)?underscor.*|recursive|bounds-check) -fall-intrinsics
+		-f(default|allow|init|max|fpe)-.* -f(check|convert)=.*`)
 )
 
 // opposites has the options that undo an earlier one, and that flang does not know.
@@ -55,7 +56,8 @@ type fortranOptions struct {
 	optimisation  string   // the option of clang
 	maxStackBytes uint64
 	zeroLocals    bool
-	isLegacy      bool     // The last -std is "legacy".
+	standard      string   // the value of the last -std
+	allIntrinsics bool     // The standard does not limit the intrinsics.
 	ignored       []string // the options of which the user is warned
 }
 
@@ -109,7 +111,9 @@ func (o *fortranOptions) add(option, value string) error {
 	case isOptimisation(option):
 		o.optimisation = option
 	case strings.HasPrefix(option, "-std="):
-		o.isLegacy = option == "-std=legacy"
+		o.standard = strings.TrimPrefix(option, "-std=")
+	case option == "-fall-intrinsics":
+		o.allIntrinsics = true
 	case isZeroingOption(option):
 		o.zeroLocals = true
 	case isLimit:

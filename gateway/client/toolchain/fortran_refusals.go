@@ -30,12 +30,8 @@ func operatorBeforeLiteral(statement string) string {
 	return ""
 }
 
-func (t Toolchain) refuseMisreadLiterals(ctx context.Context, args []string, source input) error {
-	// This is the scanner's result, which has a statement on each line.
-	text, err := t.readFlang(ctx, append(args, "-w", "-E", "-fno-reformat"), source)
-	if err != nil {
-		return err
-	}
+// refuseMisreadLiterals checks the text that flang's scanner has made of a source.
+func refuseMisreadLiterals(text string, args []string, source input) error {
 	hasUnlimitedLines := slices.Contains(args, "-ffixed-line-length=none") || slices.Contains(args, "-ffixed-line-length=0")
 	if hasUnlimitedLines && strings.Contains(text, paddedLiteral) {
 		return fmt.Errorf("%s: a literal continues on the next line, and with -ffixed-line-length-none flang would fill the rest of "+

@@ -132,6 +132,21 @@ declare i32 @llvm.lround.i32.f32(float)
 	})
 }
 
+func FuzzSymbols(f *testing.F) {
+	f.Add(`Global scope: size=0
+  srand, EXTERNAL (Subroutine): ProcEntity
+  MainProgram scope: p size=0
+    rand (Function): ProcEntity REAL(4)
+    srand, EXTERNAL: HostAssoc
+`, "define void @p_() {\n  call void @srand_(ptr %1)\n}\n")
+	f.Fuzz(func(t *testing.T, dump, listing string) {
+		got, err := withGfortransIntrinsics(listing, parseSymbols(dump), fortranOptions{})
+		if err == nil && got != listing && !strings.Contains(got, "@"+extensionPrefix) {
+			t.Errorf("%q became %q", listing, got)
+		}
+	})
+}
+
 func FuzzCommons(f *testing.F) {
 	f.Add("a_\t4\tcommon\na_\t8\tcommon\nb_\t4\tdata\nb_\t9\tcommon\n")
 	f.Fuzz(func(t *testing.T, section string) {

@@ -204,6 +204,70 @@ func TestLegacyProgramWritesAfterTheEndOfAFile(t *testing.T) {
 	checkBuildsAgree(t, files, "gfortran -std=legacy -std=gnu -o p p.f90", "")
 }
 
+// gfortran calls its extension unless the caller declares the name, uses it in another form, or is limited by -std.
+func TestOwnProcedureWithTheNameOfAnExtension(t *testing.T) {
+	needTools(t)
+	files := map[string]string{
+		"p.f90": `real :: rand
+			common /secnds/ k
+			call srand(7)
+			print *, rand(0), irand(0), lnblnk('a  ')
+			call time(k)
+			call declared
+			print *, k
+			end
+			real function rand(i)
+			rand = 7 + i
+			end`,
+		"q.f90": `module m
+			  real, external :: rand
+			end
+			subroutine declared
+			  use m
+			  external srand
+			  call srand(1)
+			  call inner
+			contains
+			  subroutine inner
+			    call apply(srand)
+			    call srand(3)
+			    print *, rand(1)
+			  end
+			end
+			subroutine apply(f)
+			  call f(2)
+			end
+			subroutine srand(i)
+			  print *, 'own srand', i
+			end
+			subroutine time(k)
+			  k = 5
+			end
+			function irand(i)
+			  irand = -i
+			end`,
+		"r.c": "int lnblnk_(void) { return 99; }",
+	}
+	checkBuildsAgree(t, files, "gfortran -o p p.f90 q.f90 r.c", "")
+	checkBuildsAgree(t, files, "gfortran -O2 -std=f2008 -o p p.f90 q.f90 r.c", "")
+	checkBuildsAgree(t, files, "gfortran -O2 -std=f2008 -fall-intrinsics -o p p.f90 q.f90 r.c", "")
+	// The C library has these names.
+	checkBuildsAgree(t, map[string]string{"p.f90": "call srand(7)\nprint *, rand(0)\nend"}, "gfortran -fno-underscoring -o p p.f90", "")
+}
+
+func TestIntrinsicThatTheStandardExcludesIsRefused(t *testing.T) {
+	needTools(t)
+	const own = "print *, nint(gamma(4.))\nend\nfunction gamma(x)\ngamma = x\nend"
+	const modules = "use iso_c_binding\nuse iso_fortran_env\nuse ieee_arithmetic\nprint *, c_sizeof(c_int), ieee_is_nan(1.)\nend"
+	checkBuildsAgree(t, map[string]string{"p.f90": own}, "gfortran -std=f2008 -o p p.f90", "")
+	checkBuildsAgree(t, map[string]string{"p.f90": "external gamma\n" + own}, "gfortran -std=f95 -o p p.f90", "")
+	checkBuildsAgree(t, map[string]string{"p.f90": modules}, "gfortran -std=f2008 -o p p.f90", "")
+	out, err := command(t, writeFiles(t, map[string]string{"p.f90": own}), "", site.Binary, "fortran", "-std=f95", "p.f90").CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "gamma is an intrinsic for flang, but not for gfortran with -std=f95") {
+		t.Errorf("got %v: %s", err, out)
+	}
+}
+
 func TestDefaultIntegersCanHaveEightBytes(t *testing.T) {
 	needTools(t)
 	checkBuildsAgree(t, map[string]string{"p.f90": `integer :: v(4), iargc
@@ -258,6 +322,9 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 		"hollerith":  {"character(4) :: s = 'Text'\ncall w(4HIt's, s.EQ.4HText, 'x')", "after .eq. to lower case"},
 		"digits":     {"character(200) :: s = repeat('1', 200)\nread (s, *, round='up') x", "only be read with ROUND='nearest'"},
 		"undeclared": {"implicit none\nprint *, iargc()", "declare it like an external function"},
+		"ambiguous":  {"print *, rand(0)\nend\nsubroutine s\nexternal rand\nprint *, rand(0)", "declare it external in each caller"},
+		"absent":     {"call perror('a')\nend\nsubroutine perror(s)\ncharacter(*) s", "undefined symbol: gfortran_extension_perror"},
+		"intrinsic":  {"print *, babs(1_1)", "babs is an intrinsic for flang"},
 		"conversion": {"implicit none\nprint *, int8(1)", "write int(x, 8)"},
 		"closures": {
 			"call host\nend\nrecursive subroutine host\ni = 0\ncall apply(inner)\ncontains\n" +

@@ -42,19 +42,10 @@ adapt_flang() (
 	rm {buffer,connection,descriptor-io,edit-{in,out}put,{ex,in}ternal-unit,file,format,io-*,iostat,namelist,pseudo-unit,stop,unit*}.cpp
 	sed -i 's/setsid()/-1/' execute.cpp # It follows a fork, which fails.
 	sed -i 's/^  std::int64_t strLen{StringLength(buf)};/FillWithSpaces(cwd); &/' command.cpp # getcwd would keep the rest of its variable.
-	# A program may have procedures of its own with these names. statement.cpp has a flush whose argument is optional, and
-	# extensions.c an access with the right order of parameters.
-	sed -i -E -e '/^[a-z].* FORTRAN_PROCEDURE_NAME\((flush|access)\)/,/^}/d' -e 's/^[a-z].* FORTRAN_PROCEDURE_NAME/__attribute__((weak)) &/' extensions.cpp
-)
-
-# Each extension becomes its own member of the archive. Otherwise a call of rand would conflict with a COMMON block named time.
-split_extensions() (
-	cd flang/runtime/shardy || exit
-	local name
-	sed -n -E 's/^WEAK \w+ (\w+)\(.*/\1/p' extensions.c | while read -r name; do
-		sed -E "/^WEAK \w+ $name\(/!s/^WEAK /static /" extensions.c >"extension_$name.c"
-	done
-	rm extensions.c
+	# flang's extensions get names like those of extensions.c. That has an access with the right order of parameters, and
+	# statement.cpp a flush whose argument is optional.
+	sed -i -E '/^[a-z].* FORTRAN_PROCEDURE_NAME\((flush|access)\)/,/^}/d' extensions.cpp
+	sed -i 's/name##_$/gfortran_extension_##name/' ../include/flang/Runtime/extensions.h
 )
 
 # The runtime also copies each section that is passed to an array without a descriptor, and copies it back.
@@ -99,7 +90,6 @@ unpack llvm-toolchain-19 '*/flang/'{runtime,include,lib/Decimal,LICENSE.TXT}
 unpack_gcc libgfortran gcc/fortran/libgfortran.h COPYING3 COPYING.RUNTIME
 configure_libgfortran
 adapt_flang
-split_extensions
 speed_up_assignments
 split_matmul
 compile

@@ -10,7 +10,7 @@ unpack_gcc "$tests"/{arrayio,dtio,inquire,list_read,namelist,streamio}_'[0-9]*'
 gfortran "$tests/dtio_14.f90" 2>refusal && exit 1
 grep 'put it in parentheses' refusal
 gfortran "$tests/list_read_9.f90" 2>refusal && exit 1
-grep 'undefined symbol: fputc_' refusal
+grep 'undefined symbol: gfortran_extension_fputc' refusal
 # dtio_15 is left out. It expects gfortran's value of iostat_inquire_internal_unit, which the standard leaves to the compiler.
 rm "$tests"/{dtio_14,list_read_9,dtio_15}.f90
 
@@ -26,8 +26,8 @@ done
 
 # A program in C can use the library.
 cat >test.c <<'END'
-int lnblnk_(const char *, long);
-int main(void) { return lnblnk_("two  ", 5) != 3; }
+int gfortran_extension_lnblnk(const char *, long);
+int main(void) { return gfortran_extension_lnblnk("two  ", 5) != 3; }
 END
 cc -o test.wasm test.c -lgfortran
 job test.wasm

@@ -14,8 +14,8 @@ void _gfortran_flush_i4(const int *unit);
 // A main program that is compiled with -std=legacy defines this as 1; see fortran_listing.go of package toolchain.
 __attribute__((weak)) char __shardy_fortran_is_legacy;
 
-// This is gfortran's subroutine flush, whose unit is optional. A program may define its own.
-__attribute__((weak)) void flush_(const int *unit) { _gfortran_flush_i4(unit); }
+// This is gfortran's subroutine flush, whose unit is optional.
+void gfortran_extension_flush(const int *unit) { _gfortran_flush_i4(unit); }
 }
 
 namespace Fortran::runtime::io {

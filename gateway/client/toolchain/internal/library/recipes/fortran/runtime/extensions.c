@@ -1,6 +1,5 @@
-// This file has the usual intrinsics of gfortran that flang takes for external procedures. A program may define them itself.
+// This file has the usual intrinsics of gfortran that flang takes for external procedures.
 // The address of an omitted argument is null, and the lengths of strings follow the other arguments.
-// build.sh compiles the file once for each of them, so variables that they share must be weak.
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
@@ -12,43 +11,44 @@
 
 int shardy_linux_errno(int);
 
-#define WEAK __attribute__((weak))
+// fortran_intrinsics.go of package toolchain gives these names to the calls.
+#define EXTENSION(name) gfortran_extension_##name
 
 // rand is the "minimal standard" generator of Park and Miller.
-__attribute__((weak)) uint64_t __shardy_rand_state = 1;
+static uint64_t rand_state = 1;
 
-static void seed_rand(int seed) { __shardy_rand_state = seed ? seed : 123459876; }
+static void seed_rand(int seed) { rand_state = seed ? seed : 123459876; }
 
 // A flag of 1 restarts the sequence, and any other but 0 is a seed.
 static int draw(const int *flag) {
   if (flag && *flag) seed_rand(*flag == 1 ? 0 : *flag);
-  __shardy_rand_state = __shardy_rand_state * 16807 % INT32_MAX;
-  return __shardy_rand_state;
+  rand_state = rand_state * 16807 % INT32_MAX;
+  return rand_state;
 }
 
 static float draw_real(const int *flag) { return ((draw(flag) - 1) & ~511u) * 0x1p-31f; }
 
-WEAK void srand_(const int *seed) { seed_rand(*seed); }
-WEAK int irand_(const int *flag) { return draw(flag); }
-WEAK float rand_(const int *flag) { return draw_real(flag); }
-WEAK float ran_(const int *flag) { return draw_real(flag); }
+void EXTENSION(srand)(const int *seed) { seed_rand(*seed); }
+int EXTENSION(irand)(const int *flag) { return draw(flag); }
+float EXTENSION(rand)(const int *flag) { return draw_real(flag); }
+float EXTENSION(ran)(const int *flag) { return draw_real(flag); }
 
-WEAK int time_(void) { return time(NULL); }
-WEAK int64_t time8_(void) { return time(NULL); }
+int EXTENSION(time)(void) { return time(NULL); }
+int64_t EXTENSION(time8)(void) { return time(NULL); }
 
 static struct tm now(void) { return *localtime(&(time_t){time(NULL)}); }
 
-WEAK void idate_(int values[3]) {
+void EXTENSION(idate)(int values[3]) {
   struct tm t = now();
   memcpy(values, (int[]){t.tm_mday, t.tm_mon + 1, t.tm_year + 1900}, sizeof(int[3]));
 }
 
-WEAK void itime_(int values[3]) {
+void EXTENSION(itime)(int values[3]) {
   struct tm t = now();
   memcpy(values, (int[]){t.tm_hour, t.tm_min, t.tm_sec}, sizeof(int[3]));
 }
 
-WEAK float secnds_(const float *since) {
+float EXTENSION(secnds)(const float *since) {
   enum { day = 24 * 60 * 60 };
   struct timespec t;
   clock_gettime(CLOCK_REALTIME, &t);
@@ -56,7 +56,7 @@ WEAK float secnds_(const float *since) {
 }
 
 // dtime is a function, or a subroutine with a second argument.
-WEAK float dtime_(float times[2], float *result) {
+float EXTENSION(dtime)(float times[2], float *result) {
   static clock_t last;
   clock_t previous = last;
   last = clock();
@@ -71,7 +71,7 @@ static size_t trimmed_length(const char *text, size_t length) {
   return length;
 }
 
-WEAK int lnblnk_(const char *text, size_t length) { return trimmed_length(text, length); }
+int EXTENSION(lnblnk)(const char *text, size_t length) { return trimmed_length(text, length); }
 
 // These procedures have an optional status after their string. Without it, the string's length takes its place, and the last
 // argument is 0.
@@ -94,10 +94,10 @@ static int with_path(int (*call)(const char *), struct string_and_status a) {
   return result;
 }
 
-WEAK int unlink_(char *path, int *status, size_t length) { return with_path(unlink, arguments(path, status, length)); }
-WEAK int chdir_(char *path, int *status, size_t length) { return with_path(chdir, arguments(path, status, length)); }
+int EXTENSION(unlink)(char *path, int *status, size_t length) { return with_path(unlink, arguments(path, status, length)); }
+int EXTENSION(chdir)(char *path, int *status, size_t length) { return with_path(chdir, arguments(path, status, length)); }
 
-WEAK int access_(const char *name, const char *mode, size_t name_length, size_t mode_length) {
+int EXTENSION(access)(const char *name, const char *mode, size_t name_length, size_t mode_length) {
   int wanted = F_OK;
   for (size_t i = 0; i < mode_length; i++) {
     if (!strchr(" rwxRWX", mode[i])) return -1;
@@ -111,7 +111,7 @@ WEAK int access_(const char *name, const char *mode, size_t name_length, size_t 
   return result;
 }
 
-WEAK int hostnm_(char *name, int *status, size_t length) {
+int EXTENSION(hostnm)(char *name, int *status, size_t length) {
   struct string_and_status a = arguments(name, status, length);
   int result = gethostname(a.text, a.length) ? errno : 0;
   size_t used = result ? 0 : strnlen(a.text, a.length);
@@ -120,8 +120,7 @@ WEAK int hostnm_(char *name, int *status, size_t length) {
   return result;
 }
 
-WEAK double derf_(const double *x) { return erf(*x); }
-WEAK double derfc_(const double *x) { return erfc(*x); }
-WEAK double dgamma_(const double *x) { return tgamma(*x); }
-WEAK double dlgama_(const double *x) { return lgamma(*x); }
-WEAK float algama_(const float *x) { return lgammaf(*x); }
+double EXTENSION(derfc)(const double *x) { return erfc(*x); }
+double EXTENSION(dgamma)(const double *x) { return tgamma(*x); }
+double EXTENSION(dlgama)(const double *x) { return lgamma(*x); }
+float EXTENSION(algama)(const float *x) { return lgammaf(*x); }

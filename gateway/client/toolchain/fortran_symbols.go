@@ -1,0 +1,104 @@
+package toolchain
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// This file reads flang's dump of a file's symbols, which shows how each scope has declared the procedures that it calls.
+
+type procedureForm string
+
+const (
+	function   procedureForm = "Function"
+	subroutine procedureForm = "Subroutine"
+)
+
+// procedureUses describes the procedures of one name in all scopes of a file.
+type procedureUses struct {
+	isIntrinsic  bool          // A scope has flang's intrinsic.
+	isDeclared   bool          // A scope has declared an external or dummy procedure, or the file has a recursive one.
+	isUndeclared bool          // A scope calls an external procedure of which it has declared at most the type.
+	form         procedureForm // of the latter
+}
+
+var (
+	// The groups are the indentation, the kind and the name.
+	scopeLine = regexp.MustCompile(`^( *)(\w+) scope: (\w*)`)
+	// The groups are the name, the attributes, the flags and the kind.
+	symbolLine = regexp.MustCompile(`^ +(\w+)((?:, [\w()]+)*)(?: \(([\w, ]*)\))?[^:]*: (\w+)`)
+)
+
+type symbol struct {
+	name       string
+	attributes string // each after a comma
+	flags      string
+	kind       string
+}
+
+func (s symbol) has(attribute string) bool { return strings.Contains(s.attributes, ", "+attribute) }
+
+// A scope lists its symbols before the scopes that it contains.
+type scope struct {
+	symbols  map[string]symbol
+	isLoaded bool // It belongs to a module of another file, or of flang.
+}
+
+// parseSymbols returns the uses by name.
+func parseSymbols(dump string) map[string]procedureUses {
+	const indentBytes = 2
+	uses := map[string]procedureUses{}
+	var open []scope // the global one first
+	for line := range strings.Lines(dump) {
+		if m := scopeLine.FindStringSubmatch(line); m != nil {
+			open = open[:min(len(m[1])/indentBytes, len(open))]
+			inner := scope{symbols: map[string]symbol{}, isLoaded: m[2] == "IntrinsicModules"}
+			if len(open) > 0 {
+				outer := open[len(open)-1]
+				inner.isLoaded = inner.isLoaded || outer.isLoaded || strings.Contains(outer.symbols[m[3]].flags, "ModFile")
+			}
+			open = append(open, inner)
+		} else if m := symbolLine.FindStringSubmatch(line); m != nil && len(open) > 0 {
+			s := symbol{name: m[1], attributes: m[2], flags: m[3], kind: m[4]}
+			open[len(open)-1].symbols[s.name] = s
+			uses[s.name] = uses[s.name].with(s, open)
+		}
+	}
+	return uses
+}
+
+// with adds a symbol of the last of the open scopes.
+func (u procedureUses) with(s symbol, open []scope) procedureUses {
+	last := len(open) - 1
+	isInHost := func(host scope) bool { return host.symbols[s.name].name != "" }
+	switch {
+	case last == 0:
+		u.isDeclared = u.isDeclared || s.has("RECURSIVE")
+	case s.has("POINTER"):
+	case s.kind == "HostAssoc":
+		// flang adds a procedure without any declaration to the global scope.
+		if s.has("EXTERNAL") && !slices.ContainsFunc(open[1:last], isInHost) {
+			u.isUndeclared = true
+			u.form = open[0].symbols[s.name].form()
+		}
+	case s.has("EXTERNAL"):
+		u.isDeclared = true
+	case s.kind != "ProcEntity" || open[last].isLoaded:
+	case s.has("INTRINSIC"):
+		u.isIntrinsic = true
+	case s.form() == function:
+		u.isUndeclared = true
+		u.form = function
+	}
+	return u
+}
+
+func (s symbol) form() procedureForm {
+	for _, form := range []procedureForm{function, subroutine} {
+		if strings.Contains(s.flags, string(form)) {
+			return form
+		}
+	}
+	return ""
+}
