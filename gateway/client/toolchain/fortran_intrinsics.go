@@ -13,9 +13,6 @@ import (
 // gfortran know different names. A program with its own rand would thus call that in a job, but gfortran's on Linux. This file
 // gives such calls the meaning that they have for gfortran 12, or refuses them.
 
-// extensionPrefix begins the symbols of the intrinsics that only gfortran knows. The runtime has the usual ones.
-const extensionPrefix = "gfortran_extension_"
-
 // These are the intrinsics that only gfortran knows.
 var (
 	isExtensionFunction = words(`access algama besj0 besj1 besjn besy0 besy1 besyn ccotan complex cotan cotand dacosd dacosh
@@ -83,9 +80,20 @@ func (t Toolchain) resolveIntrinsics(ctx context.Context, args []string, source 
 	if err != nil {
 		return "", err
 	}
-	listing, err = withGfortransIntrinsics(listing, parseSymbols(dump), o)
+	names, err := calledExtensions(parseSymbols(dump), o)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", source.word, err)
+	}
+	if len(names) == 0 {
+		return listing, nil
+	}
+	earlier, err := t.readFlang(ctx, append(args, "-w", "-emit-hlfir"), source)
+	if err != nil {
+		return "", err
+	}
+	calls := callTypes(earlier)
+	for _, name := range names {
+		listing = withRenamedCalls(listing, o.symbolOf(name), extensionSymbol(name, calls[name]))
 	}
 	return listing, nil
 }
@@ -103,23 +111,24 @@ func isExtension(name string, form procedureForm) bool {
 	return isExtensionOfBothForms(name) || form == function && isExtensionFunction(name) || form == subroutine && isExtensionSubroutine(name)
 }
 
-func withGfortransIntrinsics(listing string, uses map[string]procedureUses, o fortranOptions) (string, error) {
+// calledExtensions returns the external procedures for which gfortran would call its extension.
+func calledExtensions(uses map[string]procedureUses, o fortranOptions) (names []string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(uses)) {
 		switch u := uses[name]; {
 		case u.isIntrinsic && isOnlyOfFlang(name):
-			return "", fmt.Errorf("%s is an intrinsic for flang, but not for gfortran: declare it external if the program has its own", name)
+			return nil, fmt.Errorf("%s is an intrinsic for flang, but not for gfortran: declare it external if the program has its own", name)
 		case u.isIntrinsic && o.excludes(name):
-			return "", fmt.Errorf("%s is an intrinsic for flang, but not for gfortran with -std=%s: "+
+			return nil, fmt.Errorf("%s is an intrinsic for flang, but not for gfortran with -std=%s: "+
 				"declare it external if the program has its own, or else add -fall-intrinsics", name, o.standard)
 		case !o.hasExtensions() || !u.isUndeclared || !isExtension(name, u.form):
 		case u.isDeclared:
-			return "", fmt.Errorf("%s is a procedure of the program, and gfortran's extension where it is not declared: "+
+			return nil, fmt.Errorf("%s is a procedure of the program, and gfortran's extension where it is not declared: "+
 				"declare it external in each caller, or rename it", name)
 		default:
-			listing = withRenamedCalls(listing, o.symbolOf(name), "@"+extensionPrefix+name)
+			names = append(names, name)
 		}
 	}
-	return listing, nil
+	return names, nil
 }
 
 // withRenamedCalls makes a listing call another function. If it defines the old one, that stays, and still calls itself.

@@ -40,10 +40,6 @@ var narrowedMain = strings.NewReplacer(
 	"@_FortranAProgramEndStatement()\n  ret i64 0", "@_FortranAProgramEndStatement()\n  ret i32 0",
 )
 
-// storingExtension matches the extensions of the runtime that store integers of 4 bytes. With larger default integers they are
-// refused, since a call does not show the size of its variable. The group is the name.
-var storingExtension = regexp.MustCompile(`@` + extensionPrefix + `(idate|itime|unlink|chdir|hostnm)\b`)
-
 // A procedure is the definition of a function in a listing.
 type procedure struct {
 	signature
@@ -64,7 +60,7 @@ type fortranEditor struct {
 
 func adaptFortran(listing string, o fortranOptions) (string, error) {
 	if slices.Contains(o.flang, "-fdefault-integer-8") {
-		listing = storingExtension.ReplaceAllString(narrowedMain.Replace(listing), `@"$1 is not available with -fdefault-integer-8"`)
+		listing = narrowedMain.Replace(listing)
 	}
 	e := fortranEditor{
 		listingEditor: newListingEditor(listing, "fortran"), fortranOptions: o,

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -16,7 +18,8 @@ import (
 var flangNoise = regexp.MustCompile(`(?m)^BISECT: .*\n|^(.*/flang/\w+\.mod:[\d:]+ warning: .*|.* cannot be folded on host)\n(  .*\n)*`)
 
 // undeclaredExtension matches the error about a function that is intrinsic only in gfortran, and that the runtime has.
-var undeclaredExtension = regexp.MustCompile(`No explicit type declared for '(iargc|i?rand|ran|time8?|dtime|secnds|lnblnk|derfc|dgamma)'`)
+var undeclaredExtension = regexp.MustCompile(
+	`No explicit type declared for '(` + strings.Join(slices.Sorted(maps.Keys(extensions)), "|") + `)'`)
 
 // unknownConversion matches the same error about a conversion that only gfortran has. The group is the kind of its result.
 var unknownConversion = regexp.MustCompile(`No explicit type declared for 'int([28])'`)

@@ -138,11 +138,28 @@ func FuzzSymbols(f *testing.F) {
   MainProgram scope: p size=0
     rand (Function): ProcEntity REAL(4)
     srand, EXTERNAL: HostAssoc
-`, "define void @p_() {\n  call void @srand_(ptr %1)\n}\n")
-	f.Fuzz(func(t *testing.T, dump, listing string) {
-		got, err := withGfortransIntrinsics(listing, parseSymbols(dump), fortranOptions{})
-		if err == nil && got != listing && !strings.Contains(got, "@"+extensionPrefix) {
-			t.Errorf("%q became %q", listing, got)
+`)
+	f.Fuzz(func(t *testing.T, dump string) {
+		names, _ := calledExtensions(parseSymbols(dump), fortranOptions{})
+		for _, name := range names {
+			if !strings.Contains(dump, name) {
+				t.Errorf("%s is not in %q", name, dump)
+			}
+		}
+	})
+}
+
+func FuzzCallTypes(f *testing.F) {
+	f.Add(`  func.func @_QPs() {
+    %1 = fir.address_of(@_QPflush) : () -> ()
+    %2 = fir.convert %1 : (() -> ()) -> ((!fir.ref<i16>) -> ())
+    fir.call %2(%0#1) fastmath<contract> : (!fir.ref<i16>) -> ()
+`)
+	f.Fuzz(func(t *testing.T, earlier string) {
+		for name, calls := range callTypes(earlier) {
+			if !strings.Contains(earlier, "@_QP"+name) || strings.Count(calls[0], ":") != 1 {
+				t.Errorf("%s has the calls %q", name, calls)
+			}
 		}
 	})
 }

@@ -255,6 +255,38 @@ func TestOwnProcedureWithTheNameOfAnExtension(t *testing.T) {
 	checkBuildsAgree(t, map[string]string{"p.f90": "call srand(7)\nprint *, rand(0)\nend"}, "gfortran -fno-underscoring -o p p.f90", "")
 }
 
+func TestExtensionsAcceptTheirUsualTypes(t *testing.T) {
+	needTools(t)
+	checkBuildsAgree(t, map[string]string{"p.f90": `integer :: access, chdir, hostnm, unlink, time, v(3)
+		integer(8) :: time8
+		integer, allocatable :: w(:)
+		real(8) :: derfc, dgamma, dlgama
+		real :: t(2)
+		character(24) :: fdate
+		character(99) :: s, names(2)
+		w = [0, 0, 0, 1]
+		call idate(v)
+		call itime(w(1:3))
+		call getarg(w(4), names(2)(3:))
+		call getlog(s)
+		call flush()
+		call flush(6)
+		call subroutines
+		print *, access('absent', 'r'), chdir('absent'), unlink('ab' // 'sent'), hostnm(s), iargc(), lnblnk(names(2)(3:))
+		print *, len_trim(fdate()), time() >= 0, time8() >= 0, dtime(t) >= 0, secnds(0.) >= 0, irand(), ran(0), rand(w(4))
+		print '(4f9.4)', algama(3.), derfc(1d0), dgamma(3d0), dlgama(3d0)
+		end`, "q.f90": `subroutine subroutines
+		real :: t(2)
+		character(99) :: s
+		call fdate(s)
+		call dtime(t, x)
+		call hostnm(s)
+		call chdir('absent', i)
+		call unlink('absent', j)
+		print *, i, j
+		end`}, "gfortran -O2 -o p p.f90 q.f90", "")
+}
+
 func TestIntrinsicThatTheStandardExcludesIsRefused(t *testing.T) {
 	needTools(t)
 	const own = "print *, nint(gamma(4.))\nend\nfunction gamma(x)\ngamma = x\nend"
@@ -323,7 +355,12 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 		"digits":     {"character(200) :: s = repeat('1', 200)\nread (s, *, round='up') x", "only be read with ROUND='nearest'"},
 		"undeclared": {"implicit none\nprint *, iargc()", "declare it like an external function"},
 		"ambiguous":  {"print *, rand(0)\nend\nsubroutine s\nexternal rand\nprint *, rand(0)", "declare it external in each caller"},
-		"absent":     {"call perror('a')\nend\nsubroutine perror(s)\ncharacter(*) s", "undefined symbol: gfortran_extension_perror"},
+		"absent":     {"call perror('a')\nend\nsubroutine perror(s)\ncharacter(*) s", "perror is not available; declare it external"},
+		"result":     {"print *, time()", "time needs other types, as in integer time()"},
+		"wide":       {"real(16) rand\nprint *, rand()", "rand needs other types"},
+		"generic":    {"print *, algama(3d0)", "algama needs other types"},
+		"short":      {"character c\ncall getarg(1, c)\ncall getarg(1_2, c)", "getarg needs other types"},
+		"status":     {"integer(8) k\ncall unlink('a')\ncall unlink('a', k)", "unlink needs other types"},
 		"intrinsic":  {"print *, babs(1_1)", "babs is an intrinsic for flang"},
 		"conversion": {"implicit none\nprint *, int8(1)", "write int(x, 8)"},
 		"closures": {

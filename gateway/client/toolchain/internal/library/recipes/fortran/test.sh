@@ -10,7 +10,7 @@ unpack_gcc "$tests"/{arrayio,dtio,inquire,list_read,namelist,streamio}_'[0-9]*'
 gfortran "$tests/dtio_14.f90" 2>refusal && exit 1
 grep 'put it in parentheses' refusal
 gfortran "$tests/list_read_9.f90" 2>refusal && exit 1
-grep 'undefined symbol: gfortran_extension_fputc' refusal
+grep 'fputc is not available' refusal
 # dtio_15 is left out. It expects gfortran's value of iostat_inquire_internal_unit, which the standard leaves to the compiler.
 rm "$tests"/{dtio_14,list_read_9,dtio_15}.f90
 
