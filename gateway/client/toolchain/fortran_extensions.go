@@ -23,6 +23,7 @@ type extension struct {
 const (
 	anyInteger = "(i32|i64)"
 	anyReal    = "(f32|f64)"
+	orArray    = "( array)?"
 	withStatus = "char( i32)?:|char:" + anyInteger
 )
 
@@ -34,16 +35,16 @@ var extensions = map[string]extension{
 	"derfc":  {types: "f64:f64", usage: "real(8) derfc(real(8))"},
 	"dgamma": {types: "f64:f64", usage: "real(8) dgamma(real(8))"},
 	"dlgama": {types: "f64:f64", usage: "real(8) dlgama(real(8))"},
-	"dtime":  {types: "f32 f32:|f32:" + anyReal, usage: "real(4) dtime(real(4))"},
-	"fdate":  {types: "char:|char index:char", usage: "character(24) fdate()"},
+	"dtime":  {types: "f32" + orArray + "( f32:|:" + anyReal + ")", usage: "real(4) dtime(real(4) array)"},
+	"fdate":  {types: "char:|char<1,24> index:char", usage: "character(24) fdate()"},
 	"flush":  {types: anyInteger + "?:", usage: "flush(integer(4))"},
 	"getarg": {types: anyInteger + " char:", usage: "getarg(integer(4), character)"},
 	"getlog": {types: "char:", usage: "getlog(character)"},
 	"hostnm": {types: withStatus, usage: "integer hostnm(name), or with a status of integer(4)"},
 	"iargc":  {types: ":" + anyInteger, usage: "integer iargc()"},
-	"idate":  {types: "i32:", usage: "idate(integer(4))"},
+	"idate":  {types: "i32" + orArray + ":", usage: "idate(integer(4) array)"},
 	"irand":  {types: anyInteger + "?:" + anyInteger, usage: "integer irand(integer(4))"},
-	"itime":  {types: "i32:", usage: "itime(integer(4))"},
+	"itime":  {types: "i32" + orArray + ":", usage: "itime(integer(4) array)"},
 	"lnblnk": {types: "char:" + anyInteger, usage: "integer lnblnk(character)"},
 	"ran":    {types: anyInteger + "?:" + anyReal, usage: "real(4) ran(integer(4))"},
 	"rand":   {types: anyInteger + "?:" + anyReal, usage: "real(4) rand(integer(4))"},
@@ -64,7 +65,7 @@ func extensionSymbol(name string, calls []string) string {
 	}
 	fits := regexp.MustCompile("^(" + e.types + ")$").MatchString
 	if slices.ContainsFunc(calls, func(types string) bool { return !fits(types) }) {
-		return fmt.Sprintf(`@"gfortran's %s needs other types, as in %s%s"`, name, e.usage, remedy)
+		return fmt.Sprintf(`@"gfortran's %s needs other types or ranks, as in %s%s"`, name, e.usage, remedy)
 	}
 	return "@" + extensionPrefix + name
 }
@@ -72,50 +73,72 @@ func extensionSymbol(name string, calls []string) string {
 // These match lines of flang's earlier form of a file. If a call has other types than the first one of its procedure, flang
 // converts the arguments or the procedure's address.
 var (
-	// The groups are the new value, and the procedure.
-	procedureAddress = regexp.MustCompile(`^ +(%\w+) = fir\.address_of\((@_QP\w+)\)`)
-	// The groups are the new value, the old one, and its type.
-	conversion = regexp.MustCompile(`^ +(%\w+) = fir\.convert (%[\w#]+) : \((.*)\) -> `)
+	// The groups are the new value and its operation.
+	definedValue = regexp.MustCompile(`^ +(%\w+)(?::\d+)? = (.*)`)
+	// The group is the procedure.
+	procedureAddress = regexp.MustCompile(`^fir\.address_of\((@_QP\w+)\)`)
+	// The groups are the old value and its type.
+	conversion = regexp.MustCompile(`^fir\.convert (%[\w#]+) : \((.*)\) -> `)
+	// The group is the address of the string.
+	stringWithLength = regexp.MustCompile(`^fir\.emboxchar (%[\w#]+)`)
 	// The groups are the callee, the arguments, their types, and that of the result.
 	earlierCall = regexp.MustCompile(`fir\.call ([@%]\w+)\((.*?)\).* : \((.*)\) -> (.*)`)
 
-	// elementType matches the type of a variable, or of its elements.
-	elementType = regexp.MustCompile(`(char|index|logical|complex|type|proc|[if]\d+)\b`)
+	// elementType matches the type of a variable, or of its elements. Only the space for a function's result shows a length.
+	elementType = regexp.MustCompile(`char<1,\d+>|(char|index|logical|complex|type|proc|[if]\d+)\b`)
 )
 
-// callTypes returns the types of the calls of each external procedure, such as "i32 char:f64", by the procedure's name.
+// origin describes what a value was before its conversions. It is empty for most values.
+type origin struct {
+	procedure string // of which it is the address
+	kind      string // its type
+}
+
+func originOf(operation string, earlier map[string]origin) origin {
+	if m := procedureAddress.FindStringSubmatch(operation); m != nil {
+		return origin{procedure: m[1]}
+	}
+	if m := conversion.FindStringSubmatch(operation); m != nil {
+		return origin{procedure: earlier[m[1]].procedure, kind: cmp.Or(earlier[m[1]].kind, m[2])}
+	}
+	if m := stringWithLength.FindStringSubmatch(operation); m != nil && isArray(earlier[m[1]].kind) {
+		return earlier[m[1]]
+	}
+	return origin{}
+}
+
+func isArray(kind string) bool { return strings.Contains(kind, "!fir.array<") }
+
+// callTypes returns the types of the calls of each external procedure, such as "i32 array char:f64", by the procedure's name.
 func callTypes(earlier string) map[string][]string {
 	calls := map[string][]string{}
-	procedures := map[string]string{} // by the value that is their address
-	original := map[string]string{}   // the types of converted values
+	origins := map[string]origin{} // Other functions and regions use the same names again.
 	for line := range strings.Lines(earlier) {
-		if strings.Contains(line, "func.func ") { // Each function numbers its own values.
-			clear(procedures)
-			clear(original)
-		} else if m := procedureAddress.FindStringSubmatch(line); m != nil {
-			procedures[m[1]] = m[2]
-		} else if m := conversion.FindStringSubmatch(line); m != nil {
-			procedures[m[1]] = procedures[m[2]]
-			original[m[1]] = cmp.Or(original[m[2]], m[3])
-		} else if m := earlierCall.FindStringSubmatch(line); m != nil {
-			if name, ok := strings.CutPrefix(cmp.Or(procedures[m[1]], m[1]), "@_QP"); ok {
-				calls[name] = append(calls[name], argumentTypes(m[2], m[3], original)+":"+elementType.FindString(m[4]))
+		if m := earlierCall.FindStringSubmatch(line); m != nil {
+			if name, ok := strings.CutPrefix(cmp.Or(origins[m[1]].procedure, m[1]), "@_QP"); ok {
+				calls[name] = append(calls[name], argumentTypes(m[2], m[3], origins)+":"+elementType.FindString(m[4]))
 			}
+		}
+		if m := definedValue.FindStringSubmatch(line); m != nil {
+			origins[m[1]] = originOf(m[2], origins)
 		}
 	}
 	return calls
 }
 
 // argumentTypes returns the types that the arguments of a call had before any conversion of their addresses.
-func argumentTypes(arguments, types string, original map[string]string) string {
+func argumentTypes(arguments, types string, origins map[string]origin) string {
 	kinds := strings.Split(types, ", ")
 	for n, argument := range strings.Split(arguments, ", ") {
-		if n < len(kinds) && strings.HasPrefix(original[argument], "!") {
-			kinds[n] = original[argument]
+		if n < len(kinds) && strings.HasPrefix(origins[argument].kind, "!") {
+			kinds[n] = origins[argument].kind
 		}
 	}
 	for n, kind := range kinds {
 		kinds[n] = elementType.FindString(kind)
+		if isArray(kind) {
+			kinds[n] += " array"
+		}
 	}
 	return strings.Join(kinds, " ")
 }

@@ -272,6 +272,11 @@ func TestExtensionsAcceptTheirUsualTypes(t *testing.T) {
 		call flush()
 		call flush(6)
 		call subroutines
+		if (w(4) == 0) then
+		  if (w(1) > 0) print *, 'never'
+		else
+		  call getarg(0, s)
+		end if
 		print *, access('absent', 'r'), chdir('absent'), unlink('ab' // 'sent'), hostnm(s), iargc(), lnblnk(names(2)(3:))
 		print *, len_trim(fdate()), time() >= 0, time8() >= 0, dtime(t) >= 0, secnds(0.) >= 0, irand(), ran(0), rand(w(4))
 		print '(4f9.4)', algama(3.), derfc(1d0), dgamma(3d0), dlgama(3d0)
@@ -356,10 +361,13 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 		"undeclared": {"implicit none\nprint *, iargc()", "declare it like an external function"},
 		"ambiguous":  {"print *, rand(0)\nend\nsubroutine s\nexternal rand\nprint *, rand(0)", "declare it external in each caller"},
 		"absent":     {"call perror('a')\nend\nsubroutine perror(s)\ncharacter(*) s", "perror is not available; declare it external"},
-		"result":     {"print *, time()", "time needs other types, as in integer time()"},
+		"result":     {"print *, time()", "time needs other types or ranks, as in integer time()"},
 		"wide":       {"real(16) rand\nprint *, rand()", "rand needs other types"},
 		"generic":    {"print *, algama(3d0)", "algama needs other types"},
 		"short":      {"character c\ncall getarg(1, c)\ncall getarg(1_2, c)", "getarg needs other types"},
+		"elemental":  {"real(8) dgamma\nprint *, dgamma([3d0, 4d0])", "dgamma needs other types"},
+		"strings":    {"character(3) :: s(2) = ['a  ', 'abc']\nprint *, lnblnk(s)", "lnblnk needs other types"},
+		"length":     {"character(30) fdate\nprint *, fdate()", "fdate needs other types"},
 		"status":     {"integer(8) k\ncall unlink('a')\ncall unlink('a', k)", "unlink needs other types"},
 		"intrinsic":  {"print *, babs(1_1)", "babs is an intrinsic for flang"},
 		"conversion": {"implicit none\nprint *, int8(1)", "write int(x, 8)"},
