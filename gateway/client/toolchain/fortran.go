@@ -49,8 +49,11 @@ func (t Toolchain) translateFortran(ctx context.Context, r *request, source inpu
 	case r.goal == text:
 		return t.runFlang(ctx, append(args, "-fsyntax-only", "-x", "f95-cpp-input", source.word))
 	}
+	view := func(options ...string) (string, error) {
+		return t.readFlang(ctx, slices.Concat(args, []string{"-w"}, options), source)
+	}
 	// This is the scanner's result, which has a statement on each line.
-	scanned, err := t.readFlang(ctx, append(args, "-w", "-E", "-fno-reformat"), source)
+	scanned, err := view("-E", "-fno-reformat")
 	if err != nil {
 		return err
 	}
@@ -61,14 +64,7 @@ func (t Toolchain) translateFortran(ctx context.Context, r *request, source inpu
 	if err != nil {
 		return err
 	}
-	listing, err = t.resolveIntrinsics(ctx, args, source, scanned, listing, o)
-	if err != nil {
-		return err
-	}
-	edited, err := adaptFortran(listing, o)
-	if err == nil && mayReturnWrappedScalar(listing) {
-		err = t.refuseWrappedScalars(ctx, args, source)
-	}
+	edited, err := checkAndAdapt(view, scanned, listing, o)
 	if err != nil {
 		return fmt.Errorf("%s: %w", source.word, err)
 	}
@@ -81,6 +77,22 @@ func (t Toolchain) translateFortran(ctx context.Context, r *request, source inpu
 		level = []string{"-O1", "-Xclang", "-disable-llvm-passes"}
 	}
 	return t.compileListing(ctx, edited, append(level, action, "-o", cmp.Or(output, r.outputName(source)))...)
+}
+
+// A fortranView returns what flang writes for one file with the given options, without repeating its warnings.
+type fortranView func(options ...string) (string, error)
+
+// checkAndAdapt returns the listing for clang, unless that would differ from gfortran's code.
+func checkAndAdapt(view fortranView, scanned, listing string, o fortranOptions) (string, error) {
+	listing, err := resolveIntrinsics(view, scanned, listing, o)
+	if err != nil {
+		return "", err
+	}
+	edited, err := adaptFortran(listing, o)
+	if err == nil && mayReturnWrappedScalar(listing) {
+		err = refuseWrappedScalars(view)
+	}
+	return edited, err
 }
 
 // readFlang returns what flang writes for a file.

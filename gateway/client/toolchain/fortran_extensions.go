@@ -126,6 +126,21 @@ func callTypes(earlier string) map[string][]string {
 	return calls
 }
 
+type procedureForm int
+
+const (
+	function procedureForm = iota
+	subroutine
+)
+
+// formOf takes the types of a call. The result of a subroutine is the index of its alternate return, if it has any.
+func formOf(types string) procedureForm {
+	if strings.HasSuffix(types, ":") || strings.HasSuffix(types, ":index") {
+		return subroutine
+	}
+	return function
+}
+
 // argumentTypes returns the types that the arguments of a call had before any conversion of their addresses.
 func argumentTypes(arguments, types string, origins map[string]origin) string {
 	kinds := strings.Split(types, ", ")

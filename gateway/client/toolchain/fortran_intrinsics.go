@@ -1,7 +1,6 @@
 package toolchain
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"regexp"
@@ -40,7 +39,7 @@ var (
 		sleep system tand xor zabs`)
 
 	// gfortran never has these. The others that it lacks, such as atanpi, have no other meaning that a program might give them.
-	isOnlyOfFlang = words(`babs out_of_range`)
+	onlyOfFlang = []string{"babs", "out_of_range"}
 )
 
 // hasExtensions reports whether gfortran would know its own intrinsics.
@@ -72,30 +71,30 @@ func (o fortranOptions) symbolOf(procedure string) string {
 }
 
 // resolveIntrinsics edits the calls of a file's listing. The scanner's result shows whether flang must list the file's symbols.
-func (t Toolchain) resolveIntrinsics(ctx context.Context, args []string, source input, scanned, listing string, o fortranOptions) (string, error) {
-	if o.hasExtensions() && !mayCallExtension(listing) && !strings.Contains(scanned, "babs") && !strings.Contains(scanned, "out_of_range") {
+func resolveIntrinsics(view fortranView, scanned, listing string, o fortranOptions) (string, error) {
+	isScanned := func(name string) bool { return strings.Contains(scanned, name) }
+	hasCandidates := o.hasExtensions() && mayCallExtension(listing)
+	if o.hasExtensions() && !hasCandidates && !slices.ContainsFunc(onlyOfFlang, isScanned) {
 		return listing, nil
 	}
-	dump, err := t.readFlang(ctx, append(args, "-w", "-fdebug-dump-symbols"), source)
+	dump, err := view("-fdebug-dump-symbols")
 	if err != nil {
 		return "", err
 	}
-	names, err := calledExtensions(parseSymbols(dump), o)
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", source.word, err)
+	uses := parseSymbols(dump)
+	if err := refuseIntrinsics(uses, o); err != nil || !hasCandidates {
+		return listing, err
 	}
-	if len(names) == 0 {
-		return listing, nil
-	}
-	earlier, err := t.readFlang(ctx, append(args, "-w", "-emit-hlfir"), source)
+	earlier, err := view("-emit-hlfir")
 	if err != nil {
 		return "", err
 	}
 	calls := callTypes(earlier)
+	names, err := calledExtensions(calls, uses)
 	for _, name := range names {
 		listing = withRenamedCalls(listing, o.symbolOf(name), extensionSymbol(name, calls[name]))
 	}
-	return listing, nil
+	return listing, err
 }
 
 // The group is the name of an external procedure, without its underscore.
@@ -111,37 +110,46 @@ func isExtension(name string, form procedureForm) bool {
 	return isExtensionOfBothForms(name) || form == function && isExtensionFunction(name) || form == subroutine && isExtensionSubroutine(name)
 }
 
-// calledExtensions returns the external procedures for which gfortran would call its extension.
-func calledExtensions(uses map[string]procedureUses, o fortranOptions) (names []string, err error) {
+// refuseIntrinsics reports an intrinsic of flang that gfortran would take for an external procedure.
+func refuseIntrinsics(uses map[string]procedureUses, o fortranOptions) error {
 	for _, name := range slices.Sorted(maps.Keys(uses)) {
-		switch u := uses[name]; {
-		case u.isIntrinsic && isOnlyOfFlang(name):
-			return nil, fmt.Errorf("%s is an intrinsic for flang, but not for gfortran: declare it external if the program has its own", name)
-		case u.isIntrinsic && o.excludes(name):
-			return nil, fmt.Errorf("%s is an intrinsic for flang, but not for gfortran with -std=%s: "+
+		switch {
+		case !uses[name].isIntrinsic:
+		case slices.Contains(onlyOfFlang, name):
+			return fmt.Errorf("%s is an intrinsic for flang, but not for gfortran: declare it external if the program has its own", name)
+		case o.excludes(name):
+			return fmt.Errorf("%s is an intrinsic for flang, but not for gfortran with -std=%s: "+
 				"declare it external if the program has its own, or else add -fall-intrinsics", name, o.standard)
-		case !o.hasExtensions() || !u.isUndeclared || !isExtension(name, u.form):
-		case u.isDeclared:
+		}
+	}
+	return nil
+}
+
+// calledExtensions returns the external procedures for which gfortran would call its extension. It considers every call that has
+// the name and form of one. All calls of such a name in a file must evidently mean the program's procedure, or all the extension.
+func calledExtensions(calls map[string][]string, uses map[string]procedureUses) (names []string, err error) {
+	for _, name := range slices.Sorted(maps.Keys(calls)) {
+		fits := func(types string) bool { return isExtension(name, formOf(types)) }
+		hasOtherForm := slices.ContainsFunc(calls[name], func(types string) bool { return !fits(types) })
+		switch u := uses[name]; {
+		case !slices.ContainsFunc(calls[name], fits):
+		case u.isDeclared && !u.isUndeclared:
+		case u.isUndeclared && !u.isDeclared && !hasOtherForm:
+			names = append(names, name)
+		default:
 			return nil, fmt.Errorf("%s is a procedure of the program, and gfortran's extension where it is not declared: "+
 				"declare it external in each caller, or rename it", name)
-		default:
-			names = append(names, name)
 		}
 	}
 	return names, nil
 }
 
-// withRenamedCalls makes a listing call another function. If it defines the old one, that stays, and still calls itself.
+// withRenamedCalls makes a listing call another function. If it defines the old one, that stays.
 func withRenamedCalls(listing, old, name string) string {
 	var edited strings.Builder
-	var caller string
 	var declaration signature
 	for line := range strings.Lines(listing) {
-		s, ok := parseSignature(line)
-		if ok && s.isDefinition() {
-			caller = s.name
-		}
-		if ok && s.name == old && caller != old && strings.HasPrefix(line, " ") {
+		if s, ok := parseSignature(line); ok && s.name == old && strings.HasPrefix(line, " ") {
 			s.name = name
 			line = s.String()
 			if declaration.name == "" {

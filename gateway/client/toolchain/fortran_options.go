@@ -14,7 +14,7 @@ import (
 var (
 	// flang knows these by the same names.
 	isFlangOption = words(`-[DU].* -w -P -(no)?cpp -f(fixed|free)-form -ffixed-line-length[-=](\d+|none) -f(no-)?implicit-none
-		-f(no-)?backslash -fno-automatic -fdefault-(real|double|integer)-8 -fconvert=.* -f(no-)?underscoring -fopenmp`)
+		-f(no-)?backslash -fno-automatic -fdefault-(real|double|integer)-8 -fconvert=.* -fno-underscoring -fopenmp`)
 
 	// These options permit what flang accepts anyway, ask for warnings or debugging aids, or only affect the speed.
 	isHarmlessFortranOption = words(`-W.* -pedantic(-errors)? -v -pipe -c -S -M(M?D|P) -ffree-line-length-(\d+|none)
@@ -39,8 +39,8 @@ var (
 		-f(default|allow|init|max|fpe)-.* -f(check|convert)=.*`)
 )
 
-// opposites has the options that undo an earlier one, and that flang does not know.
-var opposites = map[string]string{"-fno-openmp": "-fopenmp", "-fautomatic": "-fno-automatic"}
+// opposites has the options that remove an earlier one.
+var opposites = map[string]string{"-fno-openmp": "-fopenmp", "-fautomatic": "-fno-automatic", "-funderscoring": "-fno-underscoring"}
 
 // gfortranMacros make build systems choose the options of gfortran, and autoconf optimise.
 var gfortranMacros = []string{

@@ -1,7 +1,6 @@
 package toolchain
 
 import (
-	"context"
 	"fmt"
 	"regexp"
 	"slices"
@@ -61,8 +60,8 @@ func mayReturnWrappedScalar(listing string) bool {
 	return slices.ContainsFunc(wrappedScalar.FindAllStringSubmatch(listing, -1), func(m []string) bool { return !isReturnedCorrectly(m[1]) })
 }
 
-func (t Toolchain) refuseWrappedScalars(ctx context.Context, args []string, source input) error {
-	earlier, err := t.readFlang(ctx, append(args, "-w", "-emit-hlfir"), source)
+func refuseWrappedScalars(view fortranView) error {
+	earlier, err := view("-emit-hlfir")
 	for _, m := range wrappedResult.FindAllStringSubmatch(earlier, -1) {
 		if !isReturnedCorrectly(m[1]) {
 			return fmt.Errorf("the bind(c) function %s cannot return a derived type with one component: return that component", m[2])

@@ -8,26 +8,18 @@ import (
 
 // This file reads flang's dump of a file's symbols, which shows how each scope has declared the procedures that it calls.
 
-type procedureForm string
-
-const (
-	function   procedureForm = "Function"
-	subroutine procedureForm = "Subroutine"
-)
-
 // procedureUses describes the procedures of one name in all scopes of a file.
 type procedureUses struct {
-	isIntrinsic  bool          // A scope has flang's intrinsic.
-	isDeclared   bool          // A scope has declared an external or dummy procedure, or the file has a recursive one.
-	isUndeclared bool          // A scope calls an external procedure of which it has declared at most the type.
-	form         procedureForm // of the latter
+	isIntrinsic  bool // A scope has flang's intrinsic.
+	isDeclared   bool // A scope has declared an external or dummy procedure, or the file has a recursive one.
+	isUndeclared bool // A scope calls an external procedure of which it has declared at most the type.
 }
 
 var (
 	// The groups are the indentation, the kind and the name.
 	scopeLine = regexp.MustCompile(`^( *)(\w+) scope: (\w*)`)
-	// The groups are the name, the attributes, the flags and the kind.
-	symbolLine = regexp.MustCompile(`^ +(\w+)((?:, [\w()]+)*)(?: \(([\w, ]*)\))?[^:]*: (\w+)`)
+	// The groups are the name, the attributes, the flags, the kind, and the procedure of an entry.
+	symbolLine = regexp.MustCompile(`^ +(\w+)((?:, [\w()]+)*)(?: \(([\w, ]*)\))?[^:]*: (\w+)(?:.* entry in (\w+))?`)
 )
 
 type symbol struct {
@@ -35,6 +27,7 @@ type symbol struct {
 	attributes string // each after a comma
 	flags      string
 	kind       string
+	entryOf    string
 }
 
 func (s symbol) has(attribute string) bool { return strings.Contains(s.attributes, ", "+attribute) }
@@ -60,12 +53,26 @@ func parseSymbols(dump string) map[string]procedureUses {
 			}
 			open = append(open, inner)
 		} else if m := symbolLine.FindStringSubmatch(line); m != nil && len(open) > 0 {
-			s := symbol{name: m[1], attributes: m[2], flags: m[3], kind: m[4]}
+			s := symbol{name: m[1], attributes: m[2], flags: m[3], kind: m[4], entryOf: m[5]}
 			open[len(open)-1].symbols[s.name] = s
 			uses[s.name] = uses[s.name].with(s, open)
 		}
 	}
+	if len(open) > 0 {
+		addRecursive(uses, open[0])
+	}
 	return uses
+}
+
+// addRecursive marks the procedures and entries that can call themselves, for which they need no declaration.
+func addRecursive(uses map[string]procedureUses, global scope) {
+	for name, s := range global.symbols {
+		if s.has("RECURSIVE") || global.symbols[s.entryOf].has("RECURSIVE") {
+			u := uses[name]
+			u.isDeclared = true
+			uses[name] = u
+		}
+	}
 }
 
 // with adds a symbol of the last of the open scopes.
@@ -73,32 +80,17 @@ func (u procedureUses) with(s symbol, open []scope) procedureUses {
 	last := len(open) - 1
 	isInHost := func(host scope) bool { return host.symbols[s.name].name != "" }
 	switch {
-	case last == 0:
-		u.isDeclared = u.isDeclared || s.has("RECURSIVE")
-	case s.has("POINTER"):
+	case last == 0, s.has("POINTER"):
 	case s.kind == "HostAssoc":
 		// flang adds a procedure without any declaration to the global scope.
-		if s.has("EXTERNAL") && !slices.ContainsFunc(open[1:last], isInHost) {
-			u.isUndeclared = true
-			u.form = open[0].symbols[s.name].form()
-		}
-	case s.has("EXTERNAL"):
+		u.isUndeclared = u.isUndeclared || s.has("EXTERNAL") && !slices.ContainsFunc(open[1:last], isInHost)
+	case s.has("EXTERNAL"), s.kind == "Generic": // The latter hides a specific procedure of its name.
 		u.isDeclared = true
 	case s.kind != "ProcEntity" || open[last].isLoaded:
 	case s.has("INTRINSIC"):
 		u.isIntrinsic = true
-	case s.form() == function:
+	case strings.Contains(s.flags, "Function"):
 		u.isUndeclared = true
-		u.form = function
 	}
 	return u
-}
-
-func (s symbol) form() procedureForm {
-	for _, form := range []procedureForm{function, subroutine} {
-		if strings.Contains(s.flags, string(form)) {
-			return form
-		}
-	}
-	return ""
 }

@@ -19,6 +19,7 @@ func TestGfortransOptionsAreTranslated(t *testing.T) {
 	for line, want := range map[string]string{
 		"a.f -std=legacy -Wall -g -m64 -fbacktrace -ffixed-line-length-132": "-ffixed-form -nocpp -ffixed-line-length=132 -I .",
 		"d/a.f90 -Jm -I i -D X=1 -fbackslash -MMD -MF a.d":                  "-ffree-form -nocpp -module-dir m -I i -DX=1 -fbackslash -I d",
+		"a.f -fno-underscoring -fopenmp -funderscoring -fno-openmp":         "-ffixed-form -nocpp -I .",
 		"-x f77 a.txt -ffree-form":                                          "-ffixed-form -nocpp -ffree-form -I .",
 	} {
 		if o, err := translate(line); err != nil || strings.Join(o.flang, " ") != want {
@@ -140,8 +141,7 @@ func FuzzSymbols(f *testing.F) {
     srand, EXTERNAL: HostAssoc
 `)
 	f.Fuzz(func(t *testing.T, dump string) {
-		names, _ := calledExtensions(parseSymbols(dump), fortranOptions{})
-		for _, name := range names {
+		for name := range parseSymbols(dump) {
 			if !strings.Contains(dump, name) {
 				t.Errorf("%s is not in %q", name, dump)
 			}

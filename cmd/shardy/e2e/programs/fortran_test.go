@@ -251,6 +251,12 @@ func TestOwnProcedureWithTheNameOfAnExtension(t *testing.T) {
 	checkBuildsAgree(t, files, "gfortran -o p p.f90 q.f90 r.c", "")
 	checkBuildsAgree(t, files, "gfortran -O2 -std=f2008 -o p p.f90 q.f90 r.c", "")
 	checkBuildsAgree(t, files, "gfortran -O2 -std=f2008 -fall-intrinsics -o p p.f90 q.f90 r.c", "")
+	checkBuildsAgree(t, files, "gfortran -fno-underscoring -funderscoring -o p p.f90 q.f90 r.c", "")
+	// Within a procedure that is not recursive, its name means the extension too.
+	checkBuildsAgree(t, map[string]string{
+		"p.f90": "subroutine srand(i)\nif (i == 3) call srand(4)\nend\nsubroutine s\ncall srand(5)\nend",
+		"q.f90": "external srand\ncall s\ncall srand(3)\nprint *, irand(0)\nend",
+	}, "gfortran -frecursive -o p p.f90 q.f90", "")
 	// The C library has these names.
 	checkBuildsAgree(t, map[string]string{"p.f90": "call srand(7)\nprint *, rand(0)\nend"}, "gfortran -fno-underscoring -o p p.f90", "")
 }
@@ -360,6 +366,15 @@ func TestFortranFailuresNameTheirCause(t *testing.T) {
 		"digits":     {"character(200) :: s = repeat('1', 200)\nread (s, *, round='up') x", "only be read with ROUND='nearest'"},
 		"undeclared": {"implicit none\nprint *, iargc()", "declare it like an external function"},
 		"ambiguous":  {"print *, rand(0)\nend\nsubroutine s\nexternal rand\nprint *, rand(0)", "declare it external in each caller"},
+		"forms":      {"integer irand\nprint *, irand(0)\nend\nsubroutine s\ncall irand(k)", "declare it external in each caller"},
+		"specific": {
+			"print *, irand(0)\nend\nsubroutine s\ninterface irand\nfunction irand(i)\nend\nend interface\nprint *, irand(0)",
+			"declare it external in each caller",
+		},
+		"entry": {
+			"call srand(1)\nend\nrecursive subroutine s(i)\nentry srand(i)\nif (i > 0) call srand(i - 1)",
+			"declare it external in each caller",
+		},
 		"absent":     {"call perror('a')\nend\nsubroutine perror(s)\ncharacter(*) s", "perror is not available; declare it external"},
 		"result":     {"print *, time()", "time needs other types or ranks, as in integer time()"},
 		"wide":       {"real(16) rand\nprint *, rand()", "rand needs other types"},
