@@ -18,8 +18,10 @@ type procedureUses struct {
 var (
 	// The groups are the indentation, the kind and the name.
 	scopeLine = regexp.MustCompile(`^( *)(\w+) scope: (\w*)`)
-	// The groups are the name, the attributes, the flags, the kind, and the procedure of an entry.
-	symbolLine = regexp.MustCompile(`^ +(\w+)((?:, [\w()]+)*)(?: \(([\w, ]*)\))?[^:]*: (\w+)(?:.* entry in (\w+))?`)
+	// The groups are the name, the attributes, the flags, the kind, and the details.
+	symbolLine = regexp.MustCompile(`^ +(\w+)((?:, [\w()]+)*)(?: \(([\w, ]*)\))?[^:]*: (\w+)(.*)`)
+	// The group is the procedure that has the entry.
+	entryDetails = regexp.MustCompile(` entry in (\w+)`)
 )
 
 type symbol struct {
@@ -27,10 +29,15 @@ type symbol struct {
 	attributes string // each after a comma
 	flags      string
 	kind       string
-	entryOf    string
+	details    string
 }
 
 func (s symbol) has(attribute string) bool { return strings.Contains(s.attributes, ", "+attribute) }
+
+// hidesProcedure reports whether a generic name is also that of a specific procedure, which the dump then leaves out.
+func (s symbol) hidesProcedure() bool {
+	return s.kind == "Generic" && strings.Contains(s.details, "(specific)")
+}
 
 // A scope lists its symbols before the scopes that it contains.
 type scope struct {
@@ -46,14 +53,17 @@ func parseSymbols(dump string) map[string]procedureUses {
 	for line := range strings.Lines(dump) {
 		if m := scopeLine.FindStringSubmatch(line); m != nil {
 			open = open[:min(len(m[1])/indentBytes, len(open))]
-			inner := scope{symbols: map[string]symbol{}, isLoaded: m[2] == "IntrinsicModules"}
+			inner := scope{symbols: map[string]symbol{}}
 			if len(open) > 0 {
 				outer := open[len(open)-1]
-				inner.isLoaded = inner.isLoaded || outer.isLoaded || strings.Contains(outer.symbols[m[3]].flags, "ModFile")
+				inner.isLoaded = outer.isLoaded
+				if m[2] == "Module" { // A submodule is listed within its parent, which may be loaded.
+					inner.isLoaded = strings.Contains(outer.symbols[m[3]].flags, "ModFile")
+				}
 			}
 			open = append(open, inner)
 		} else if m := symbolLine.FindStringSubmatch(line); m != nil && len(open) > 0 {
-			s := symbol{name: m[1], attributes: m[2], flags: m[3], kind: m[4], entryOf: m[5]}
+			s := symbol{name: m[1], attributes: m[2], flags: m[3], kind: m[4], details: m[5]}
 			open[len(open)-1].symbols[s.name] = s
 			uses[s.name] = uses[s.name].with(s, open)
 		}
@@ -67,7 +77,10 @@ func parseSymbols(dump string) map[string]procedureUses {
 // addRecursive marks the procedures and entries that can call themselves, for which they need no declaration.
 func addRecursive(uses map[string]procedureUses, global scope) {
 	for name, s := range global.symbols {
-		if s.has("RECURSIVE") || global.symbols[s.entryOf].has("RECURSIVE") {
+		if m := entryDetails.FindStringSubmatch(s.details); m != nil {
+			s = global.symbols[m[1]]
+		}
+		if s.has("RECURSIVE") {
 			u := uses[name]
 			u.isDeclared = true
 			uses[name] = u
@@ -84,7 +97,7 @@ func (u procedureUses) with(s symbol, open []scope) procedureUses {
 	case s.kind == "HostAssoc":
 		// flang adds a procedure without any declaration to the global scope.
 		u.isUndeclared = u.isUndeclared || s.has("EXTERNAL") && !slices.ContainsFunc(open[1:last], isInHost)
-	case s.has("EXTERNAL"), s.kind == "Generic": // The latter hides a specific procedure of its name.
+	case s.has("EXTERNAL"), s.hidesProcedure():
 		u.isDeclared = true
 	case s.kind != "ProcEntity" || open[last].isLoaded:
 	case s.has("INTRINSIC"):

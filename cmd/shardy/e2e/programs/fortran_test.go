@@ -261,6 +261,32 @@ func TestOwnProcedureWithTheNameOfAnExtension(t *testing.T) {
 	checkBuildsAgree(t, map[string]string{"p.f90": "call srand(7)\nprint *, rand(0)\nend"}, "gfortran -fno-underscoring -o p p.f90", "")
 }
 
+func TestSubmoduleCallsExtensionsBesideGenericsOfTheirNames(t *testing.T) {
+	needTools(t)
+	checkBuildsAgree(t, map[string]string{
+		"m.f90": `module m
+			  type t
+			  contains
+			    procedure, nopass :: s
+			    generic :: flush => s
+			  end type
+			  interface
+			    module subroutine s
+			    end
+			  end interface
+			end`,
+		"s.f90": `submodule(m) q
+			contains
+			  module subroutine s
+			    integer irand
+			    print *, irand(0)
+			    call flush(6)
+			  end
+			end`,
+		"p.f90": "use m\ntype(t) x\ncall x%flush()\nend\nfunction irand(i)\nirand = -7\nend",
+	}, "gfortran -o p m.f90 s.f90 p.f90", "")
+}
+
 func TestExtensionsAcceptTheirUsualTypes(t *testing.T) {
 	needTools(t)
 	checkBuildsAgree(t, map[string]string{"p.f90": `integer :: access, chdir, hostnm, unlink, time, v(3)
