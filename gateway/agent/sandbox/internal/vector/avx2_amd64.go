@@ -128,41 +128,41 @@ func stripsnumbersF321AVX2(y *float32, x *float32, w *float32, ys int, xs int, t
 
 func stripsnumbersF161AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWholeScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesHalfScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWithOffsets1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripsnumbersF322AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripsnumbersF162AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWholeScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesHalfScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWithOffsets2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripsnumbersF323AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripsnumbersF163AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWholeScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesHalfScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWithOffsets3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripsnumbersF324AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripsnumbersF164AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWholeScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesHalfScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWithOffsets4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripsstreamsAVX2(y *float32, x *float32, strip *float32, ys int, stride int, blocks int)
 

@@ -3749,7 +3749,7 @@ term156:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWholeScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesWholeScales1AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -3902,7 +3902,7 @@ block157:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesHalfScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesHalfScales1AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -4065,7 +4065,7 @@ block158:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWithOffsets1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesWithOffsets1AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -4308,7 +4308,7 @@ term161:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWholeScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesWholeScales2AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -4553,7 +4553,7 @@ block162:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesHalfScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesHalfScales2AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -4817,7 +4817,7 @@ block163:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWithOffsets2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesWithOffsets2AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -5180,7 +5180,7 @@ term166:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWholeScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesWholeScales3AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -5517,7 +5517,7 @@ block167:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesHalfScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesHalfScales3AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -5882,7 +5882,7 @@ block168:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWithOffsets3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesWithOffsets3AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -6365,7 +6365,7 @@ term171:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWholeScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesWholeScales4AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -6794,7 +6794,7 @@ block172:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesHalfScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesHalfScales4AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -7260,7 +7260,7 @@ block173:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWithOffsets4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX2, MMX+
 TEXT ·stripscodesWithOffsets4AVX2(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX

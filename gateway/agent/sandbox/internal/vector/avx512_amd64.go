@@ -128,41 +128,41 @@ func stripsnumbersF321AVX512(y *float32, x *float32, w *float32, ys int, xs int,
 
 func stripsnumbersF161AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWholeScales1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesHalfScales1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWithOffsets1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripsnumbersF322AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripsnumbersF162AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWholeScales2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesHalfScales2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWithOffsets2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripsnumbersF323AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripsnumbersF163AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWholeScales3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesHalfScales3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWithOffsets3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripsnumbersF324AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripsnumbersF164AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
-func stripscodesWholeScales4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWholeScales4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesHalfScales4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesHalfScales4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripscodesWithOffsets4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+func stripscodesWithOffsets4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripsstreamsAVX512(y *float32, x *float32, strip *float32, ys int, stride int, blocks int)
 

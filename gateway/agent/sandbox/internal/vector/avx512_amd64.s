@@ -3897,7 +3897,7 @@ term156:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWholeScales1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesWholeScales1AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -3998,7 +3998,7 @@ block157:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesHalfScales1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesHalfScales1AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -4105,7 +4105,7 @@ block158:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWithOffsets1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesWithOffsets1AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -4275,7 +4275,7 @@ term161:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWholeScales2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesWholeScales2AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -4432,7 +4432,7 @@ block162:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesHalfScales2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesHalfScales2AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -4600,7 +4600,7 @@ block163:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWithOffsets2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesWithOffsets2AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -4843,7 +4843,7 @@ term166:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWholeScales3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesWholeScales3AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -5056,7 +5056,7 @@ block167:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesHalfScales3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesHalfScales3AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -5285,7 +5285,7 @@ block168:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWithOffsets3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesWithOffsets3AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -5601,7 +5601,7 @@ term171:
 	VZEROUPPER
 	RET
 
-// func stripscodesWholeScales4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWholeScales4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesWholeScales4AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -5870,7 +5870,7 @@ block172:
 	VZEROUPPER
 	RET
 
-// func stripscodesHalfScales4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesHalfScales4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesHalfScales4AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX
@@ -6160,7 +6160,7 @@ block173:
 	VZEROUPPER
 	RET
 
-// func stripscodesWithOffsets4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next *float32, ys int, xs int, blocks int, step int)
+// func stripscodesWithOffsets4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 // Requires: AVX, AVX512BW, AVX512F, MMX+
 TEXT ·stripscodesWithOffsets4AVX512(SB), NOSPLIT, $0-80
 	MOVQ codes+16(FP), AX

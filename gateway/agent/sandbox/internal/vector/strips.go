@@ -1,6 +1,9 @@
 package vector
 
-import "math"
+import (
+	"math"
+	"unsafe"
+)
 
 // A StripFormat is the encoding of a language model's weights, as in c/project.h of package interpreter.
 type StripFormat uint32
@@ -39,7 +42,7 @@ const (
 // stripLoops has the loops for strips by their number of rows, and their temporary memory.
 type stripLoops struct {
 	numbers [F16 + 1][stripRows + 1]func(y, x, w *float32, ys, xs, terms int)
-	codes   [WithOffsets + 1][stripRows + 1]func(y, x, codes, scales, offsets, next *float32, ys, xs, blocks, step int)
+	codes   [WithOffsets + 1][stripRows + 1]func(y, x, codes, scales, offsets *float32, next uintptr, ys, xs, blocks, step int)
 	streams func(y, x, strip *float32, ys, stride, blocks int)
 	unpack  [7]loop // by the bits of a code
 	scale   loop
@@ -89,12 +92,14 @@ func (f StripFormat) InputWords(terms int) int {
 
 // MultiplyStrips sets the rows of y to the products of those of x with strips that are stride words apart.
 func (s *Set) MultiplyStrips(f StripFormat, y, x, weights []float32, stride, strips, rows, terms int) {
+	if f >= Q8 {
+		clear(y[:rows*strips*StripColumns])
+	}
 	done := 0
 	if perStream := strips / streams; f == Q8 && rows == 1 && perStream > 0 {
 		done = perStream * streams
 		first(x, f.InputWords(terms))
 		first(weights, span(done, stride, f.StripWords(terms)))
-		clear(y[:done*StripColumns])
 		for i := range perStream {
 			s.strips.streams(&y[i*StripColumns], &x[0], &weights[i*stride], perStream*StripColumns, perStream*stride, terms/blockTerms)
 		}
@@ -104,7 +109,8 @@ func (s *Set) MultiplyStrips(f StripFormat, y, x, weights []float32, stride, str
 	}
 }
 
-// multiplyStrip sets StripColumns outputs in each row of y. Those rows are ys words apart, and the rows of x are consecutive.
+// multiplyStrip sets StripColumns outputs in each row of y, which must be zero for quantised weights. Those rows are ys words apart,
+// and the rows of x are consecutive.
 func (s *Set) multiplyStrip(f StripFormat, y, x, strip []float32, ys, rows, terms int) {
 	xs := f.InputWords(terms)
 	first(y, span(rows, ys, StripColumns))
@@ -116,23 +122,27 @@ func (s *Set) multiplyStrip(f StripFormat, y, x, strip []float32, ys, rows, term
 		}
 		return
 	}
-	for r := range rows {
-		clear(y[r*ys:][:StripColumns])
-	}
+	// Each pass over the unpacked terms fetches an equal share of the following weights, so that reading overlaps with all passes.
+	tileBytes := 4 * f.StripWords(superblockTerms) / (superblockTerms / blockTerms) // with its scales
+	step := tileBytes / ((rows + stripRows - 1) / stripRows)
+	ahead := uintptr(unsafe.Pointer(&strip[f.scaleWords(terms)])) + uintptr(min(unpackedTerms, terms)/blockTerms*tileBytes)
 	for term := 0; term < terms; term += unpackedTerms {
-		n := min(unpackedTerms, terms-term)
-		codes, next := s.unpackStrip(f, strip, terms, term, n)
-		step := f.StripWords(superblockTerms) * 4 / (superblockTerms / blockTerms) // in bytes for each tile
+		blocks := min(unpackedTerms, terms-term) / blockTerms
+		codes := s.unpackStrip(f, strip, terms, term, blocks*blockTerms)
+		next := ahead + uintptr(term/blockTerms*tileBytes)
 		for r := 0; r < rows; r += stripRows {
 			s.strips.codes[quantized[f].loop][min(stripRows, rows-r)](
-				&y[r*ys], &x[r*xs+f.InputWords(term)], codes, &s.strips.scales[0], &s.strips.offsets[0], next, ys, xs, n/blockTerms, step)
-			step = 0
+				&y[r*ys], &x[r*xs+f.InputWords(term)], codes, &s.strips.scales[0], &s.strips.offsets[0], next, ys, xs, blocks, step)
+			next += uintptr(blocks * step)
 		}
 	}
 }
 
-// unpackStrip sets the scales and offsets for n terms, and returns their codes as bytes. next is the first weight that has not been read.
-func (s *Set) unpackStrip(f StripFormat, strip []float32, terms, term, n int) (codes, next *float32) {
+// scaleWords returns the size of what a quantised strip has before its codes.
+func (f StripFormat) scaleWords(terms int) int { return terms / blockTerms * quantized[f].scaleBytes }
+
+// unpackStrip sets the scales and offsets for n terms, and returns their codes as bytes.
+func (s *Set) unpackStrip(f StripFormat, strip []float32, terms, term, n int) *float32 {
 	l := &s.strips
 	format := quantized[f]
 	switch f {
@@ -149,11 +159,11 @@ func (s *Set) unpackStrip(f StripFormat, strip []float32, terms, term, n int) (c
 	default:
 		s.Widen(Float16, l.scales[:n/2], strip[term/4:], 0)
 	}
-	packed := strip[terms/blockTerms*format.scaleBytes+term*format.bits/2:]
+	packed := strip[f.scaleWords(terms)+term*format.bits/2:]
 	if f == Q8 {
-		return &packed[0], &packed[0]
+		return &packed[0]
 	}
 	s.scalars[0] = math.Float32frombits(uint32(format.zero) * 0x01010101)
 	l.unpack[format.bits](&l.unpacked[0], &packed[0], &s.scalars[0], n/blockTerms)
-	return &l.unpacked[0], &packed[n*format.bits/2-1]
+	return &l.unpacked[0]
 }

@@ -26,7 +26,8 @@ func (g *generator) strips() {
 				func() { g.numberStrip(rows, format == "F16") })
 		}
 		for _, kind := range []string{"WholeScales", "HalfScales", "WithOffsets"} {
-			g.function(fmt.Sprintf("strips.codes[%s][%d]", kind, rows), "func(y, x, codes, scales, offsets, next *float32, ys, xs, blocks, step int)",
+			g.function(fmt.Sprintf("strips.codes[%s][%d]", kind, rows),
+				"func(y, x, codes, scales, offsets *float32, next uintptr, ys, xs, blocks, step int)",
 				func() { g.codeStrip(rows, kind) })
 		}
 	}
