@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// A job keeps one plan in a sandbox, as a worker does.
+// A job keeps one plan in a sandbox, as a worker does, and with the same engine.
 type job struct {
 	*model
 	box  *sandbox.Sandbox
@@ -46,7 +46,7 @@ func (m *model) load(cacheBytes int64) *job {
 	j.task.Shared = &sandbox.Shared{Name: [32]byte{1}, Size: uint64(len(encoded)), Load: func(context.Context) iter.Seq2[[]byte, error] {
 		return func(yield func([]byte, error) bool) { yield(encoded, nil) }
 	}}
-	j.box, err = sandbox.New(sandbox.Config{MaxModuleMemory: 512 << 20})
+	j.box, err = sandbox.New(sandbox.Config{Engine: sandbox.Engines()[0], MaxModuleMemory: 512 << 20})
 	check(err)
 	m.t.Cleanup(func() { j.box.Close() })
 	check(j.box.Load(m.t.Context(), j.task.Module, form.Metered))
