@@ -16,6 +16,7 @@ const (
 
 // These are the steps of the program for language models.
 const (
+	combineCode = 4
 	softmaxCode = 5
 	projectCode = 14
 )

@@ -162,7 +162,7 @@ func TestNativeStepsEqualTheModule(t *testing.T) {
 			for round := range rounds {
 				c.try(t, uint64(round*len(stepCodes)+i), 0, 0, 0)
 			}
-			hasStep := code == softmaxCode || (code == projectCode) == (kind == interpreter.Decoders)
+			hasStep := code == combineCode || code == softmaxCode || (code == projectCode) == (kind == interpreter.Decoders)
 			if hasStep && runner.Replaced < rounds/4 || !hasStep && runner.Replaced > 0 {
 				t.Errorf("%d steps of code %d were replaced in %d plans of kind %d", runner.Replaced, code, rounds, kind)
 			}

@@ -21,7 +21,7 @@ const (
 	MaxTexts = 16
 
 	maxRows        = 64 // the positions of a prompt that are computed together
-	innerStepWords = 12 // the space for the steps that the interpreter writes
+	innerStepWords = 96 // the queue for the steps that the interpreter writes
 	blockWords     = 18 // of 32 quantised activations
 )
 
@@ -196,7 +196,7 @@ func (d *Decoder) bufferWords() []int {
 	return []int{
 		maxRows * s.width, maxRows * widest, maxRows * divideUp(widest, tileTerms) * blockWords, // state, normal, blocks
 		maxRows * queries, maxRows * widest, maxRows * widest, // query, key, value
-		s.heads * align(s.headSize), maxRows * s.rotated, // mixed, angles
+		maxRows * s.heads * align(s.headSize), maxRows * s.rotated, // mixed, angles
 		MaxTexts * logits, logits, logits, // logits, weights, heap
 	}
 }

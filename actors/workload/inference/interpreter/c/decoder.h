@@ -1,8 +1,8 @@
-// This file computes the layers of a language model; see plan/decoder.go. Products and softmaxes are steps, which it writes
-// one at a time and runs, so that a native worker can compute them.
+// This file computes the layers of a language model; see plan/decoder.go. Products, softmaxes and activations are steps, so that
+// a native worker can compute them. They are queued until a result is needed, because each call of that worker takes microseconds.
 //
 // Each row is one position of one text. Its bits depend only on that text's tokens up to the position.
-enum { MAX_ROWS = 64, MAX_TEXTS = 16, MAX_ROTATED = 512 };
+enum { MAX_ROWS = 64, MAX_TEXTS = 16, MAX_ROTATED = 512, QUEUE_WORDS = 96 };
 
 typedef struct { u32 format, at, terms, strips, bias; } Matrix; // An address of 0 means that there is no such vector.
 typedef struct {
@@ -11,7 +11,7 @@ typedef struct {
 } Layer;
 
 typedef struct {
-  u32 step[2 + sizeof(Project) / 4]; // A native worker takes only steps that lie before the working memory.
+  u32 queue[QUEUE_WORDS]; // A native worker takes only steps that lie before the working memory.
   u32 width, hidden, heads, groups, head_size, vocabulary, layer_count;
   f32 epsilon;
   struct {
@@ -38,6 +38,7 @@ typedef struct { Context *context; u32 at; } Row;
 
 static Decoder *model;
 static u32 capacity; // the positions of each Context; a multiple of STRIP
+static struct { u32 steps, words; } queued;
 static f64 frequencies[MAX_ROTATED / 2];
 
 #define BUFFER(name) (NUMBERS + model->at.name)
@@ -48,11 +49,19 @@ static inline u32 key_words(void) { return capacity * model->head_size / 2; }
 static inline u32 group_words(void) { return key_words() + capacity * value_columns() / 2; }
 static inline f32 *keys_of(const Context *c, u32 layer, u32 group) { return c->cache + (layer * model->groups + group) * group_words(); }
 
-static void run_step(u32 code, const void *arguments, u32 bytes) {
-  model->step[0] = code;
-  model->step[1] = bytes / 4;
-  __builtin_memcpy(model->step + 2, arguments, bytes);
-  run_steps(model->step, 1);
+static void run_queue(void) {
+  if (queued.steps) run_steps(model->queue, queued.steps);
+  queued.steps = queued.words = 0;
+}
+
+static INLINE void queue_step(u32 code, const void *arguments, u32 bytes) {
+  if (queued.words + 2 + bytes / 4 > QUEUE_WORDS) run_queue();
+  u32 *step = model->queue + queued.words;
+  step[0] = code;
+  step[1] = bytes / 4;
+  __builtin_memcpy(step + 2, arguments, bytes);
+  queued.words += 2 + bytes / 4;
+  queued.steps++;
 }
 
 static inline m4 magnitude_bits(v4 x) { return (m4)x & 0x7fffffff; } // They order a NaN after infinity.
@@ -82,8 +91,10 @@ static KERNEL void add_vector(f32 *y, const f32 *x, u32 n) {
   ONCE for (u32 i = 0; i < n; i += 4) STORE(y + i, LOAD(y + i) + LOAD(x + i));
 }
 
+// apply may leave the product in the queue.
 static void apply(const Matrix *m, Input *x, f32 *y) {
   if (is_quantized(m->format) && !x->has_blocks) {
+    run_queue();
     quantize((Block *)BUFFER(blocks), BUFFER(normal), x->rows * m->terms / BLOCK);
     x->has_blocks = 1;
   }
@@ -91,8 +102,10 @@ static void apply(const Matrix *m, Input *x, f32 *y) {
     .format = m->format, .x = is_quantized(m->format) ? model->at.blocks : model->at.normal, .w = m->at, .y = address_of(y),
     .rows = x->rows, .terms = m->terms, .strips = m->strips, .count = 1, .stride = strip_words(m->format, m->terms),
   };
-  run_step(PROJECT, &p, sizeof p);
-  if (m->bias) for (u32 r = 0; r < x->rows; r++) add_vector(y + r * stride_of(m), NUMBERS + m->bias, stride_of(m));
+  queue_step(PROJECT, &p, sizeof p);
+  if (!m->bias) return;
+  run_queue();
+  for (u32 r = 0; r < x->rows; r++) add_vector(y + r * stride_of(m), NUMBERS + m->bias, stride_of(m));
 }
 
 // normalize divides by the root mean square. It returns false if that is not finite, because the result would then be zeros.
@@ -113,6 +126,7 @@ static Input normalize_state(const Row *rows, u32 first, u32 count, u32 gain) {
 
 static void add_to_state(const Matrix *m, u32 rows) {
   apply(m, &(Input){.rows = rows}, BUFFER(query));
+  run_queue();
   for (u32 r = 0; r < rows; r++) add_vector(BUFFER(state) + r * model->width, BUFFER(query) + r * stride_of(m), model->width);
 }
 
@@ -187,7 +201,8 @@ static void copy_cache(Context *to, const Context *source, u32 n) {
   }
 }
 
-// attend mixes the values of a row's text up to its position. That length is rounded up to whole strips.
+// attend mixes the values of a row's text up to its position. That length is rounded up to whole strips. The last steps stay in
+// the queue. The next row may be remembered before they run, because its probability is 0.
 static void attend(Row row, u32 layer, const f32 *query, f32 *y) {
   Context *c = row.context;
   u32 heads = model->heads, size = model->head_size, length = round_up(row.at + 1, STRIP);
@@ -195,16 +210,16 @@ static void attend(Row row, u32 layer, const f32 *query, f32 *y) {
     .format = AS_F16, .x = address_of(query), .w = address_of(keys_of(c, layer, 0)), .y = address_of(c->scores),
     .rows = heads / model->groups, .terms = size, .strips = length / STRIP, .count = model->groups, .stride = size * STRIP / 2, .step = group_words(),
   };
-  run_step(PROJECT, &scores, sizeof scores);
+  queue_step(PROJECT, &scores, sizeof scores);
+  run_queue();
   for (u32 h = 0; h < heads; h++) for (u32 i = row.at + 1; i < length; i++) c->scores[h * length + i] = -__builtin_inff();
   Softmax softmax = {.x = scores.y, .y = address_of(c->probabilities), .outer = heads, .n = length, .inner = 1};
-  run_step(SOFTMAX, &softmax, sizeof softmax);
+  queue_step(SOFTMAX, &softmax, sizeof softmax);
   Project mix = {
-    .format = AS_F16, .x = softmax.y, .w = scores.w + key_words(), .y = model->at.mixed,
+    .format = AS_F16, .x = softmax.y, .w = scores.w + key_words(), .y = address_of(y),
     .rows = scores.rows, .terms = length, .strips = value_columns() / STRIP, .count = model->groups, .stride = capacity * STRIP / 2, .step = group_words(),
   };
-  run_step(PROJECT, &mix, sizeof mix);
-  for (u32 h = 0; h < heads; h++) for (u32 i = 0; i < size; i += 4) STORE(y + h * size + i, LOAD(BUFFER(mixed) + h * value_columns() + i));
+  queue_step(PROJECT, &mix, sizeof mix);
 }
 
 // position_heads normalises and rotates the queries or keys of a row.
@@ -223,6 +238,7 @@ static void attention(const Row *rows, u32 count, u32 layer) {
   apply(&l->query, &x, BUFFER(query));
   apply(&l->key, &x, BUFFER(key));
   apply(&l->value, &x, BUFFER(value));
+  run_queue();
   for (u32 r = 0; r < count; r++) {
     f32 *query = BUFFER(query) + r * stride_of(&l->query), *key = BUFFER(key) + r * stride_of(&l->key);
     const f32 *value = BUFFER(value) + r * stride_of(&l->value), *angles = BUFFER(angles) + r * model->rotation.size;
@@ -230,21 +246,29 @@ static void attention(const Row *rows, u32 count, u32 layer) {
     position_heads(rows[r], key, model->groups, l->key_gain, angles);
     for (u32 g = 0; g < model->groups; g++) remember(rows[r], keys_of(rows[r].context, layer, g), key + g * size, value + g * size);
     for (u32 i = 0; i < all; i += 4) STORE(query + i, LOAD(query + i) * scale);
-    attend(rows[r], layer, query, BUFFER(normal) + r * all);
+    attend(rows[r], layer, query, BUFFER(mixed) + r * model->heads * value_columns());
   }
+  run_queue();
+  for (u32 h = 0; h < count * model->heads; h++)
+    for (u32 i = 0; i < size; i += 4) STORE(BUFFER(normal) + h * size + i, LOAD(BUFFER(mixed) + h * value_columns() + i));
   add_to_state(&l->output, count);
 }
 
-static KERNEL void gate(f32 *y, const f32 *gates, const f32 *x, u32 n) {
-  ONCE for (u32 i = 0; i < n; i += 4) STORE(y + i, LOAD(gates + i) * sigmoid(LOAD(gates + i)) * LOAD(x + i));
-}
-
 static void feed_forward(const Row *rows, u32 count, const Layer *l) {
+  u32 n = model->hidden, stride = stride_of(&l->up);
   Input x = normalize_state(rows, 0, count, l->hidden_gain);
   apply(&l->gate, &x, BUFFER(key));
-  apply(&l->up, &x, BUFFER(value));
-  for (u32 r = 0, stride = stride_of(&l->up); r < count; r++)
-    gate(BUFFER(normal) + r * model->hidden, BUFFER(key) + r * stride, BUFFER(value) + r * stride, model->hidden);
+  Combine gates = {
+    .op = FIRST, .x = model->at.key, .z = model->at.key, .y = model->at.value,
+    .n = {1, 1, 1, 1, count, n}, .xs = {[4] = stride, 1}, .f.code = SWISH,
+  };
+  queue_step(COMBINE, &gates, sizeof gates);
+  apply(&l->up, &x, BUFFER(key));
+  Combine product = {
+    .op = TIMES, .x = model->at.value, .z = model->at.key, .y = model->at.normal,
+    .n = {1, 1, 1, 1, count, n}, .xs = {[4] = n, 1}, .zs = {[4] = stride, 1},
+  };
+  queue_step(COMBINE, &product, sizeof product);
   add_to_state(&l->down, count);
 }
 
@@ -274,4 +298,5 @@ static void forward(const Row *rows, u32 count) {
 static void compute_logits(const Row *rows, u32 first, u32 count) {
   Input x = normalize_state(rows, first, count, model->gain);
   apply(&model->logits, &x, BUFFER(logits));
+  run_queue();
 }

@@ -22,20 +22,21 @@
 typedef struct { u32 at, size; } Port;
 enum { PIXELS = 1u << 31, VARIABLE = 1u << 30 };
 
-enum { SOFTMAX = 5, PROJECT = 14, GENERATE };
+enum { COMBINE = 4, SOFTMAX, PROJECT = 14, GENERATE };
 
 #define STEP(code, type, f) case code: if (words != sizeof(type) / 4) __builtin_trap(); f((const type *)args); break;
 // step returns the number of following steps to skip.
 static KERNEL u32 step(u32 code, u32 words, const u32 *args) {
   switch (code) {
 #ifdef DECODER
+  STEP(COMBINE, Combine, combine)
   STEP(SOFTMAX, Softmax, softmax)
   STEP(PROJECT, Project, project)
 #else
   STEP(1, Convolve, convolve)
   STEP(2, Multiply, multiply)
   STEP(3, Copy, copy)
-  STEP(4, Combine, combine)
+  STEP(COMBINE, Combine, combine)
   STEP(SOFTMAX, Softmax, softmax)
   STEP(6, Reduce, reduce)
   STEP(7, Pool, pool)

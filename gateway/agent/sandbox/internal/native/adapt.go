@@ -18,7 +18,7 @@ const (
 // traps in its trial, and so is never replaced.
 const (
 	networkCode = "570ec535c3c328632ffdd9f80c8e802af434cb53bbe60a974cd46131277df045"
-	decoderCode = "07bdd8a3c7102e321fcc14577cf6dee894a7f3e34037e10853c023adee5664d5"
+	decoderCode = "37f830728164a50e7b293d4581d263e85ae6002da40bbb0ff427c89393d6c1c8"
 )
 
 const maxCodeBytes = 1 << 20 // A larger module need not be hashed.
