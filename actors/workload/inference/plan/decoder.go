@@ -251,6 +251,7 @@ const (
 	fuelPerElement   = 200 // of the vectors between the products
 	fuelPerLogit     = 150
 	fuelPerCandidate = 2000 // if top-k or top-p has to sort the whole vocabulary
+	fuelPerLayer     = 10_000
 	fuelPerPosition  = 100_000
 )
 
@@ -260,7 +261,7 @@ func (d *Decoder) Fuel(r *interpreter.Request) uint64 {
 	positions := min(r.Positions(), 1<<24) // No more fit into a job's memory.
 	elements := s.layers * (s.width + s.hidden + s.heads*s.headSize)
 	attended := s.layers * s.heads * (s.headSize + align(s.headSize) + stripColumns) * (positions/2 + stripColumns)
-	perPosition := d.layerFuel + stripFormats[gguf.F16].fuel*int64(attended) + int64(fuelPerElement*elements) + fuelPerPosition
+	perPosition := d.layerFuel + stripFormats[gguf.F16].fuel*int64(attended) + int64(fuelPerElement*elements+fuelPerLayer*s.layers) + fuelPerPosition
 	perLogit := fuelPerLogit
 	if r.Temperature > 0 && (r.TopK > 0 || r.TopP < 1) {
 		perLogit += fuelPerCandidate

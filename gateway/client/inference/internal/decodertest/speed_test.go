@@ -64,7 +64,11 @@ func (j *job) fuelOf(requests ...request) uint64 {
 
 func TestFuelIsEstimatedFromAbove(t *testing.T) {
 	soaktest.SkipShort(t)
-	shapes := []gguftest.Shape{smallShape, {Width: 8, Hidden: 8, Heads: 2, Layers: 1, Vocabulary: 20000}}
+	shapes := []gguftest.Shape{
+		smallShape,
+		{Width: 8, Hidden: 8, Heads: 2, Layers: 1, Vocabulary: 20000},
+		{Width: 4, Hidden: 4, Heads: 1, Groups: 1, Layers: 256, Vocabulary: 260},
+	}
 	for _, kind := range allTypes {
 		shapes = append(shapes, gguftest.Shape{Type: kind, Layers: 1})
 	}
@@ -74,6 +78,7 @@ func TestFuelIsEstimatedFromAbove(t *testing.T) {
 		for _, r := range []request{
 			{Tokens: []int32{1}, MaxTokens: 1, LogProbs: true, Alternatives: 20},
 			{Tokens: []int32{1}, MaxTokens: 20, Temperature: 100, TopP: 0.999, LogProbs: true, Alternatives: 20},
+			{Tokens: []int32{1}, MaxTokens: 16},
 			{Tokens: make([]int32, 400), Scored: 1},
 		} {
 			used, estimate := j.fuelOf(r), m.Fuel(&r)
