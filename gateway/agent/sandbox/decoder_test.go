@@ -48,7 +48,7 @@ func TestDecoderIsTheSameWithNativeSteps(t *testing.T) {
 	soaktest.SkipShort(t)
 	soaktest.SkipRace(t)
 	var requests []interpreter.Request
-	for i := range 7 { // The texts end one after another, so every number of rows occurs.
+	for i := range 9 { // The texts end one after another, so every number of rows occurs.
 		requests = append(requests, interpreter.Request{
 			Tokens: []int32{1, 7, 8, 9, int32(i)}, Scored: 2, MaxTokens: 2 + 2*i, Temperature: 1, TopP: 1, Seed: uint64(i), LogProbs: true,
 		})

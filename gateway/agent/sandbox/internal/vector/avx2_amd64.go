@@ -128,15 +128,23 @@ func stripsnumbersF321AVX2(y *float32, x *float32, w *float32, ys int, xs int, t
 
 func stripsnumbersF161AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
+func stripsnumbersF322AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF162AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF323AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF163AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF324AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF164AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
 func stripscodesWholeScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripscodesHalfScales1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripscodesWithOffsets1AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
-
-func stripsnumbersF322AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
-
-func stripsnumbersF162AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripscodesWholeScales2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
@@ -144,19 +152,11 @@ func stripscodesHalfScales2AVX2(y *float32, x *float32, codes *float32, scales *
 
 func stripscodesWithOffsets2AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripsnumbersF323AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
-
-func stripsnumbersF163AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
-
 func stripscodesWholeScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripscodesHalfScales3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripscodesWithOffsets3AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
-
-func stripsnumbersF324AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
-
-func stripsnumbersF164AVX2(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripscodesWholeScales4AVX2(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
@@ -175,7 +175,7 @@ func stripsunpack6AVX2(y *float32, x *float32, z *float32, n int)
 func stripsscaleAVX2(y *float32, x *float32, z *float32, n int)
 
 func newAVX2() *Set {
-	s := &Set{Name: "AVX2", lanes: 8, rows: 6}
+	s := &Set{lanes: 8, rows: 6}
 	s.floatTile[1][1] = floatTile11AVX2
 	s.pairTile[1][1] = pairTile11AVX2
 	s.floatTile[1][2] = floatTile12AVX2
@@ -239,21 +239,22 @@ func newAVX2() *Set {
 	s.largest = largestAVX2
 	s.strips.numbers[F32][1] = stripsnumbersF321AVX2
 	s.strips.numbers[F16][1] = stripsnumbersF161AVX2
+	s.strips.numbers[F32][2] = stripsnumbersF322AVX2
+	s.strips.numbers[F16][2] = stripsnumbersF162AVX2
+	s.strips.numbers[F32][3] = stripsnumbersF323AVX2
+	s.strips.numbers[F16][3] = stripsnumbersF163AVX2
+	s.strips.numbers[F32][4] = stripsnumbersF324AVX2
+	s.strips.numbers[F16][4] = stripsnumbersF164AVX2
+	s.strips.codeRows = 4
 	s.strips.codes[WholeScales][1] = stripscodesWholeScales1AVX2
 	s.strips.codes[HalfScales][1] = stripscodesHalfScales1AVX2
 	s.strips.codes[WithOffsets][1] = stripscodesWithOffsets1AVX2
-	s.strips.numbers[F32][2] = stripsnumbersF322AVX2
-	s.strips.numbers[F16][2] = stripsnumbersF162AVX2
 	s.strips.codes[WholeScales][2] = stripscodesWholeScales2AVX2
 	s.strips.codes[HalfScales][2] = stripscodesHalfScales2AVX2
 	s.strips.codes[WithOffsets][2] = stripscodesWithOffsets2AVX2
-	s.strips.numbers[F32][3] = stripsnumbersF323AVX2
-	s.strips.numbers[F16][3] = stripsnumbersF163AVX2
 	s.strips.codes[WholeScales][3] = stripscodesWholeScales3AVX2
 	s.strips.codes[HalfScales][3] = stripscodesHalfScales3AVX2
 	s.strips.codes[WithOffsets][3] = stripscodesWithOffsets3AVX2
-	s.strips.numbers[F32][4] = stripsnumbersF324AVX2
-	s.strips.numbers[F16][4] = stripsnumbersF164AVX2
 	s.strips.codes[WholeScales][4] = stripscodesWholeScales4AVX2
 	s.strips.codes[HalfScales][4] = stripscodesHalfScales4AVX2
 	s.strips.codes[WithOffsets][4] = stripscodesWithOffsets4AVX2

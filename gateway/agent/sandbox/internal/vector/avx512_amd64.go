@@ -128,15 +128,23 @@ func stripsnumbersF321AVX512(y *float32, x *float32, w *float32, ys int, xs int,
 
 func stripsnumbersF161AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
+func stripsnumbersF322AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF162AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF323AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF163AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF324AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
+func stripsnumbersF164AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
+
 func stripscodesWholeScales1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripscodesHalfScales1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripscodesWithOffsets1AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
-
-func stripsnumbersF322AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
-
-func stripsnumbersF162AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
 
 func stripscodesWholeScales2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
@@ -144,25 +152,41 @@ func stripscodesHalfScales2AVX512(y *float32, x *float32, codes *float32, scales
 
 func stripscodesWithOffsets2AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripsnumbersF323AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
-
-func stripsnumbersF163AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
-
 func stripscodesWholeScales3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripscodesHalfScales3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripscodesWithOffsets3AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
-func stripsnumbersF324AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
-
-func stripsnumbersF164AVX512(y *float32, x *float32, w *float32, ys int, xs int, terms int)
-
 func stripscodesWholeScales4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripscodesHalfScales4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripscodesWithOffsets4AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesWholeScales5AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesHalfScales5AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesWithOffsets5AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesWholeScales6AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesHalfScales6AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesWithOffsets6AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesWholeScales7AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesHalfScales7AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesWithOffsets7AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesWholeScales8AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesHalfScales8AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
+
+func stripscodesWithOffsets8AVX512(y *float32, x *float32, codes *float32, scales *float32, offsets *float32, next uintptr, ys int, xs int, blocks int, step int)
 
 func stripsstreamsAVX512(y *float32, x *float32, strip *float32, ys int, stride int, blocks int)
 
@@ -175,7 +199,7 @@ func stripsunpack6AVX512(y *float32, x *float32, z *float32, n int)
 func stripsscaleAVX512(y *float32, x *float32, z *float32, n int)
 
 func newAVX512() *Set {
-	s := &Set{Name: "AVX512", lanes: 16, rows: 8}
+	s := &Set{lanes: 16, rows: 8}
 	s.floatTile[1][1] = floatTile11AVX512
 	s.pairTile[1][1] = pairTile11AVX512
 	s.floatTile[1][2] = floatTile12AVX512
@@ -239,24 +263,37 @@ func newAVX512() *Set {
 	s.largest = largestAVX512
 	s.strips.numbers[F32][1] = stripsnumbersF321AVX512
 	s.strips.numbers[F16][1] = stripsnumbersF161AVX512
+	s.strips.numbers[F32][2] = stripsnumbersF322AVX512
+	s.strips.numbers[F16][2] = stripsnumbersF162AVX512
+	s.strips.numbers[F32][3] = stripsnumbersF323AVX512
+	s.strips.numbers[F16][3] = stripsnumbersF163AVX512
+	s.strips.numbers[F32][4] = stripsnumbersF324AVX512
+	s.strips.numbers[F16][4] = stripsnumbersF164AVX512
+	s.strips.codeRows = 8
 	s.strips.codes[WholeScales][1] = stripscodesWholeScales1AVX512
 	s.strips.codes[HalfScales][1] = stripscodesHalfScales1AVX512
 	s.strips.codes[WithOffsets][1] = stripscodesWithOffsets1AVX512
-	s.strips.numbers[F32][2] = stripsnumbersF322AVX512
-	s.strips.numbers[F16][2] = stripsnumbersF162AVX512
 	s.strips.codes[WholeScales][2] = stripscodesWholeScales2AVX512
 	s.strips.codes[HalfScales][2] = stripscodesHalfScales2AVX512
 	s.strips.codes[WithOffsets][2] = stripscodesWithOffsets2AVX512
-	s.strips.numbers[F32][3] = stripsnumbersF323AVX512
-	s.strips.numbers[F16][3] = stripsnumbersF163AVX512
 	s.strips.codes[WholeScales][3] = stripscodesWholeScales3AVX512
 	s.strips.codes[HalfScales][3] = stripscodesHalfScales3AVX512
 	s.strips.codes[WithOffsets][3] = stripscodesWithOffsets3AVX512
-	s.strips.numbers[F32][4] = stripsnumbersF324AVX512
-	s.strips.numbers[F16][4] = stripsnumbersF164AVX512
 	s.strips.codes[WholeScales][4] = stripscodesWholeScales4AVX512
 	s.strips.codes[HalfScales][4] = stripscodesHalfScales4AVX512
 	s.strips.codes[WithOffsets][4] = stripscodesWithOffsets4AVX512
+	s.strips.codes[WholeScales][5] = stripscodesWholeScales5AVX512
+	s.strips.codes[HalfScales][5] = stripscodesHalfScales5AVX512
+	s.strips.codes[WithOffsets][5] = stripscodesWithOffsets5AVX512
+	s.strips.codes[WholeScales][6] = stripscodesWholeScales6AVX512
+	s.strips.codes[HalfScales][6] = stripscodesHalfScales6AVX512
+	s.strips.codes[WithOffsets][6] = stripscodesWithOffsets6AVX512
+	s.strips.codes[WholeScales][7] = stripscodesWholeScales7AVX512
+	s.strips.codes[HalfScales][7] = stripscodesHalfScales7AVX512
+	s.strips.codes[WithOffsets][7] = stripscodesWithOffsets7AVX512
+	s.strips.codes[WholeScales][8] = stripscodesWholeScales8AVX512
+	s.strips.codes[HalfScales][8] = stripscodesHalfScales8AVX512
+	s.strips.codes[WithOffsets][8] = stripscodesWithOffsets8AVX512
 	s.strips.streams = stripsstreamsAVX512
 	s.strips.unpack[4] = stripsunpack4AVX512
 	s.strips.unpack[5] = stripsunpack5AVX512

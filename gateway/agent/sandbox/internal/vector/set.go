@@ -9,7 +9,6 @@ package vector
 
 // A Set holds the loops for one instruction set, and their temporary memory. It is not safe for concurrent use.
 type Set struct {
-	Name  string
 	lanes int // words in a vector
 	rows  int // rows in the largest tile of a product
 

@@ -33,7 +33,7 @@ const (
 	blockTerms      = 32
 	blockWords      = 18  // of quantised activations
 	superblockTerms = 256 // of Q4K and Q6K
-	stripRows       = 4   // the most rows of one loop
+	numberRows      = 4   // the most rows of one loop for F32 and F16
 	unpackedTerms   = 1024
 	// A product with one row waits for the memory. A core reads this many distant ranges at once 1.6 times as fast as one.
 	streams = 4
@@ -41,11 +41,13 @@ const (
 
 // stripLoops has the loops for strips by their number of rows, and their temporary memory.
 type stripLoops struct {
-	numbers [F16 + 1][stripRows + 1]func(y, x, w *float32, ys, xs, terms int)
-	codes   [WithOffsets + 1][stripRows + 1]func(y, x, codes, scales, offsets *float32, next uintptr, ys, xs, blocks, step int)
+	numbers [F16 + 1][numberRows + 1]func(y, x, w *float32, ys, xs, terms int)
+	codes   [WithOffsets + 1][maxRows + 1]func(y, x, codes, scales, offsets *float32, next uintptr, ys, xs, blocks, step int)
 	streams func(y, x, strip *float32, ys, stride, blocks int)
 	unpack  [7]loop // by the bits of a code
 	scale   loop
+
+	codeRows int // the most rows of one loop for quantised weights
 
 	unpacked        [unpackedTerms * StripColumns / 4]float32
 	scales, offsets [2 * unpackedTerms / blockTerms * StripColumns]float32
@@ -92,48 +94,44 @@ func (f StripFormat) InputWords(terms int) int {
 
 // MultiplyStrips sets the rows of y to the products of those of x with strips that are stride words apart.
 func (s *Set) MultiplyStrips(f StripFormat, y, x, weights []float32, stride, strips, rows, terms int) {
-	if f >= Q8 {
-		clear(y[:rows*strips*StripColumns])
+	xs := f.InputWords(terms)
+	ys := strips * StripColumns
+	first(y, span(rows, ys, ys))
+	first(x, span(rows, xs, xs))
+	first(weights, span(strips, stride, f.StripWords(terms)))
+	if f < Q8 {
+		for i := range strips {
+			for r := 0; r < rows; r += numberRows {
+				s.strips.numbers[f][min(numberRows, rows-r)](&y[r*ys+i*StripColumns], &x[r*xs], &weights[i*stride], ys, xs, terms)
+			}
+		}
+		return
 	}
+
+	clear(y[:rows*ys])
 	done := 0
-	if perStream := strips / streams; f == Q8 && rows == 1 && perStream > 0 {
+	if perStream := strips / streams; f == Q8 && rows == 1 {
 		done = perStream * streams
-		first(x, f.InputWords(terms))
-		first(weights, span(done, stride, f.StripWords(terms)))
 		for i := range perStream {
 			s.strips.streams(&y[i*StripColumns], &x[0], &weights[i*stride], perStream*StripColumns, perStream*stride, terms/blockTerms)
 		}
 	}
-	for i := done; i < strips; i++ {
-		s.multiplyStrip(f, y[i*StripColumns:], x, weights[i*stride:], strips*StripColumns, rows, terms)
-	}
-}
-
-// multiplyStrip sets StripColumns outputs in each row of y, which must be zero for quantised weights. Those rows are ys words apart,
-// and the rows of x are consecutive.
-func (s *Set) multiplyStrip(f StripFormat, y, x, strip []float32, ys, rows, terms int) {
-	xs := f.InputWords(terms)
-	first(y, span(rows, ys, StripColumns))
-	first(x, span(rows, xs, xs))
-	first(strip, f.StripWords(terms))
-	if f < Q8 {
-		for r := 0; r < rows; r += stripRows {
-			s.strips.numbers[f][min(stripRows, rows-r)](&y[r*ys], &x[r*xs], &strip[0], ys, xs, terms)
-		}
-		return
-	}
 	// Each pass over the unpacked terms fetches an equal share of the following weights, so that reading overlaps with all passes.
-	tileBytes := 4 * f.StripWords(superblockTerms) / (superblockTerms / blockTerms) // with its scales
-	step := tileBytes / ((rows + stripRows - 1) / stripRows)
-	ahead := uintptr(unsafe.Pointer(&strip[f.scaleWords(terms)])) + uintptr(min(unpackedTerms, terms)/blockTerms*tileBytes)
-	for term := 0; term < terms; term += unpackedTerms {
-		blocks := min(unpackedTerms, terms-term) / blockTerms
-		codes := s.unpackStrip(f, strip, terms, term, blocks*blockTerms)
-		next := ahead + uintptr(term/blockTerms*tileBytes)
-		for r := 0; r < rows; r += stripRows {
-			s.strips.codes[quantized[f].loop][min(stripRows, rows-r)](
-				&y[r*ys], &x[r*xs+f.InputWords(term)], codes, &s.strips.scales[0], &s.strips.offsets[0], next, ys, xs, blocks, step)
-			next += uintptr(blocks * step)
+	l := &s.strips
+	tileBytes := 4 * f.StripWords(blockTerms) // with its scales
+	step := tileBytes / ((rows + l.codeRows - 1) / l.codeRows)
+	ahead := 4*f.scaleWords(terms) + min(unpackedTerms, terms)/blockTerms*tileBytes
+	for i := done; i < strips; i++ {
+		strip := weights[i*stride:]
+		for term := 0; term < terms; term += unpackedTerms {
+			blocks := min(unpackedTerms, terms-term) / blockTerms
+			codes := s.unpackStrip(f, strip, terms, term, blocks*blockTerms)
+			next := uintptr(unsafe.Pointer(&strip[0])) + uintptr(ahead+term/blockTerms*tileBytes)
+			for r := 0; r < rows; r += l.codeRows {
+				multiply := l.codes[quantized[f].loop][min(l.codeRows, rows-r)]
+				multiply(&y[r*ys+i*StripColumns], &x[r*xs+f.InputWords(term)], codes, &l.scales[0], &l.offsets[0], next, ys, xs, blocks, step)
+				next += uintptr(blocks * step)
+			}
 		}
 	}
 }

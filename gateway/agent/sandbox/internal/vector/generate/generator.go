@@ -19,6 +19,8 @@ type generator struct {
 	lanes int // words in a vector
 	rows  int // rows in the largest tile of a product
 
+	hasVNNI bool // This extension of AVX-512 multiplies pairs of integers and adds them to a sum in one instruction.
+
 	constants []uint32
 	table     strings.Builder // the statements that put the functions into a vector.Set
 	labels    int

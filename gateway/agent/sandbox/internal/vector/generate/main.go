@@ -32,17 +32,13 @@ func main() {
 // generate returns the contents of the files by their names.
 func generate() (map[string][]byte, error) {
 	files := map[string][]byte{}
-	for _, g := range []*generator{{set: "AVX2", lanes: 8, rows: 6}, {set: "AVX512", lanes: 16, rows: 8}} {
+	for _, g := range []*generator{
+		{set: "AVX2", lanes: 8, rows: 6},
+		{set: "AVX512", lanes: 16, rows: 8},
+		{set: "VNNI", lanes: 16, hasVNNI: true},
+	} {
 		g.Context = build.NewContext()
-		g.products()
-		g.depthwise()
-		g.winograd()
-		g.arithmetic()
-		g.activations()
-		g.conversions()
-		g.reductions()
-		g.strips()
-		g.writeConstants()
+		g.loops()
 		assembly, declarations, err := g.print()
 		if err != nil {
 			return nil, err
@@ -52,6 +48,25 @@ func generate() (map[string][]byte, error) {
 		files[name+".go"] = declarations
 	}
 	return files, nil
+}
+
+// loops writes the functions, and the statements that make a set of them.
+func (g *generator) loops() {
+	if g.hasVNNI {
+		fmt.Fprintln(&g.table, "s := newAVX512()")
+		g.codeStrips()
+		return
+	}
+	fmt.Fprintf(&g.table, "s := &Set{lanes: %d, rows: %d}\n", g.lanes, g.rows)
+	g.products()
+	g.depthwise()
+	g.winograd()
+	g.arithmetic()
+	g.activations()
+	g.conversions()
+	g.reductions()
+	g.strips()
+	g.writeConstants()
 }
 
 func (g *generator) print() (assembly, declarations []byte, err error) {
@@ -72,8 +87,7 @@ func (g *generator) print() (assembly, declarations []byte, err error) {
 		return nil, nil, err
 	}
 	source := bytes.NewBuffer(stubs)
-	fmt.Fprintf(source, "\nfunc new%s() *Set {\ns := &Set{Name: %[1]q, lanes: %d, rows: %d}\n", g.set, g.lanes, g.rows)
-	fmt.Fprintf(source, "%sreturn s\n}\n", &g.table)
+	fmt.Fprintf(source, "\nfunc new%s() *Set {\n%sreturn s\n}\n", g.set, &g.table)
 	declarations, err = format.Source(source.Bytes())
 	return assembly, declarations, err
 }

@@ -25,4 +25,7 @@ func TestAssemblyIsCurrentAndPortable(t *testing.T) {
 	if found := regexp.MustCompile(`AVX512|\b([XY](1[6-9]|[23]\d)|[ZK]\d+)\b`).Find(files["avx2_amd64.s"]); found != nil {
 		t.Errorf("the code for AVX2 uses %s", found)
 	}
+	if bytes.Contains(files["avx512_amd64.s"], []byte("VNNI")) { // Each function's comment names the extensions that it requires.
+		t.Error("the code for AVX-512 requires VNNI")
+	}
 }

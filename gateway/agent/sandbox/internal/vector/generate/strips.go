@@ -17,6 +17,8 @@ const (
 	// Weights are read once and in order, so they are fetched this many bytes ahead.
 	prefetchDistance = 1024
 	streams          = 4 // as in package vector
+	// A loop has this many vectors of sums, which hides the latency of the instructions that add to them.
+	sumVectors = 8
 )
 
 func (g *generator) strips() {
@@ -25,6 +27,19 @@ func (g *generator) strips() {
 			g.function(fmt.Sprintf("strips.numbers[%s][%d]", format, rows), "func(y, x, w *float32, ys, xs, terms int)",
 				func() { g.numberStrip(rows, format == "F16") })
 		}
+	}
+	g.codeStrips()
+	for bits := 4; bits <= 6; bits++ {
+		g.function(fmt.Sprintf("strips.unpack[%d]", bits), loopSignature, func() { g.unpackTiles(bits) })
+	}
+	g.function("strips.scale", loopSignature, g.scaleFactors)
+}
+
+// codeStrips writes the products with quantised weights, which are the only loops that VNNI changes.
+func (g *generator) codeStrips() {
+	codeRows := sumVectors / g.stripVectors()
+	fmt.Fprintf(&g.table, "s.strips.codeRows = %d\n", codeRows)
+	for rows := 1; rows <= codeRows; rows++ {
 		for _, kind := range []string{"WholeScales", "HalfScales", "WithOffsets"} {
 			g.function(fmt.Sprintf("strips.codes[%s][%d]", kind, rows),
 				"func(y, x, codes, scales, offsets *float32, next uintptr, ys, xs, blocks, step int)",
@@ -32,10 +47,6 @@ func (g *generator) strips() {
 		}
 	}
 	g.function("strips.streams", "func(y, x, strip *float32, ys, stride, blocks int)", g.streamedStrips)
-	for bits := 4; bits <= 6; bits++ {
-		g.function(fmt.Sprintf("strips.unpack[%d]", bits), loopSignature, func() { g.unpackTiles(bits) })
-	}
-	g.function("strips.scale", loopSignature, g.scaleFactors)
 }
 
 func (g *generator) stripVectors() int { return stripColumns / g.lanes }
@@ -82,19 +93,45 @@ func (g *generator) numberStrip(rows int, isHalf bool) {
 	g.CMPQ(term, terms)
 	g.JL(loop)
 
-	for r, y := range g.strided(g.argument("y"), g.argument("ys"), rows) {
-		for v := range weights {
-			g.store(sums[r*len(weights)+v], at(y, 4*g.lanes*v))
-		}
+	for i, output := range g.stripOutputs(rows) {
+		g.store(sums[i], output)
 	}
 }
 
-// codeStrip adds the products with unpacked tiles to rows of y. The totals stay in y, because the integer sums need the registers.
-// Meanwhile it fetches the weights from next on, and step bytes of them for each tile.
+// stripOutputs returns the addresses of a strip's results in rows of y. They are ordered by row and vector.
+func (g *generator) stripOutputs(rows int) (outputs []operand.Mem) {
+	for _, row := range g.strided(g.argument("y"), g.argument("ys"), rows) {
+		for v := range g.stripVectors() {
+			outputs = append(outputs, at(row, 4*g.lanes*v))
+		}
+	}
+	return outputs
+}
+
+// codeStrip adds the products with unpacked tiles to rows of y. With AVX2 the totals stay in y, because the integer sums need the
+// registers.
 func (g *generator) codeStrip(rows int, kind string) {
-	codes, scales, offsets := g.argument("codes"), g.argument("scales"), g.argument("offsets")
+	var totals []operand.Op
+	if !g.isAVX512() {
+		for _, output := range g.stripOutputs(rows) {
+			totals = append(totals, output)
+		}
+		g.addTiles(totals, rows, kind)
+		return
+	}
+	for _, output := range g.stripOutputs(rows) {
+		totals = append(totals, g.load(output))
+	}
+	g.addTiles(totals, rows, kind)
+	for i, output := range g.stripOutputs(rows) { // The loop leaves no registers for the addresses.
+		g.VMOVUPS(totals[i], output)
+	}
+}
+
+// addTiles writes the loop of codeStrip. It also fetches the weights from next on, and step bytes of them for each tile.
+func (g *generator) addTiles(totals []operand.Op, rows int, kind string) {
 	x := g.strided(g.argument("x"), g.argument("xs"), rows)
-	y := g.strided(g.argument("y"), g.argument("ys"), rows)
+	codes, scales, offsets := g.argument("codes"), g.argument("scales"), g.argument("offsets")
 	blocks, next := g.argument("blocks"), g.argument("next")
 	step, _ := g.Param("step").Resolve() // The other arguments leave no register for it.
 	pairs := 16
@@ -110,13 +147,14 @@ func (g *generator) codeStrip(rows int, kind string) {
 		for r := range rows {
 			scale := g.apply(g.VBROADCASTSS, at(x[r], 0))
 			for v := range g.stripVectors() {
+				i := r*g.stripVectors() + v
 				column := 4 * g.lanes * v
-				sum := g.apply(g.VCVTDQ2PS, sums[r*g.stripVectors()+v])
-				total := g.apply(g.VADDPS, g.mul(sum, g.apply(g.VMULPS, scale, at(scales, column))), at(y[r], column))
+				sum := g.apply(g.VCVTDQ2PS, sums[i])
+				total := g.apply(g.VADDPS, g.mul(sum, g.apply(g.VMULPS, scale, at(scales, column))), totals[i])
 				if kind == "WithOffsets" {
 					total = g.add(total, g.apply(g.VMULPS, g.apply(g.VBROADCASTSS, at(x[r], 4)), at(offsets, column)))
 				}
-				g.store(total, at(y[r], column))
+				g.VMOVUPS(total, totals[i])
 			}
 		}
 		g.ADDQ(operand.U8(4*stripColumns), scales)
@@ -175,6 +213,11 @@ func (g *generator) sumPairs(tiles, x []reg.Register, first, count int) []value 
 				weights = append(weights, g.apply(g.VPMOVSXBW, at(codes, 2*(pair*stripColumns+g.lanes*v))))
 			}
 			for _, row := range x {
+				if g.hasVNNI && pair > first {
+					g.VPDPWSSD_BCST(at(row, 8+4*pair), weights[0], sums[next])
+					next++
+					continue
+				}
 				if t == 0 || len(x) > 1 { // A single row's pair stays in its register.
 					factors = g.apply(g.VBROADCASTSS, at(row, 8+4*pair))
 				}
