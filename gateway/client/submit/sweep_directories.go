@@ -37,7 +37,11 @@ func (o *sweepOutput) claimDirectory() error {
 		return err
 	}
 	marker := filepath.Join(o.dir, tableMarker)
-	if earlier, err := written.File(marker, maxMarkerBytes); err == nil && string(earlier) != own {
+	// An empty marker names no table. Another run is about to fill it, or was interrupted before it could.
+	if earlier, err := written.File(marker, maxMarkerBytes); err == nil && len(earlier) > 0 {
+		if string(earlier) == own {
+			return nil // Writing it again would leave it empty for a moment.
+		}
 		table := filepath.Join(o.dir, string(earlier))
 		if _, err := os.Stat(table); err == nil {
 			return Usagef("the directories in %s belong to the table %s: remove that, or choose another --output", o.dir, table)

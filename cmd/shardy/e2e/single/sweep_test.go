@@ -91,6 +91,8 @@ func (u sweepUser) checkFiles() {
 	u.shell(2, solve+"--param a=1 --data x=t-files/1/saved --output-files -o t.csv", "", "would overwrite")
 	u.shell(2, solve+"--param a=1 --output-files -o t.jsonl", "", "belong to the table t.csv")
 	u.shell(0, "test -s t.csv; cat t-files/*/*", "zx")
+	// Another run has created the directory's marker, but has not yet written to it.
+	u.shell(0, ": >t-files/.shardy-table; "+solve+"--param a=y --output-files -o t.csv -- save {a}; cat t-files/*/*", "y")
 	// A failure in the first stage changes the numbers of the later chunks.
 	u.shell(0, `echo '{"param": {"m": [0.10, "/dev/stdin"]}, "stdin-template": "t", "max-failures": 1, "time-limit": "1s", "stages": [
 		{"program": "../solver.wasm", "--": ["cat", "{m}"]}, {"program": "../solver.wasm", "args": ["{m}", "cat", "/dev/stdin"]}]}' >study/p.json
