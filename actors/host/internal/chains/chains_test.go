@@ -32,9 +32,11 @@ var lies = map[string]func(*answer){
 	"invented fuel":  func(a *answer) { a.fuel *= 3 },
 }
 
+// lieAt makes the workers of the first job for a segment lie. The host may deliver the segment's next job before the world
+// has observed that they were caught, because it notifies observers in order only for each entity.
 func (w *world) lieAt(index uint32, lie func(*answer)) {
 	w.lie = func(spec *eventv1.JobSpec, a *answer) {
-		if spec.Segment.Index == index {
+		if spec.Segment.Index == index && w.tasks[len(w.tasks)-1].Job == w.firstJob(index) {
 			lie(a)
 		}
 	}

@@ -414,15 +414,20 @@ func (w *world) wantJobs(want ...uint32) {
 	}
 }
 
+// firstJob returns the first job for a segment that workers have received. It requires mu.
+func (w *world) firstJob(index uint32) string {
+	return w.tasks[slices.IndexFunc(w.tasks, func(t actors.Task) bool { return t.Spec.Segment.Index == index })].Job
+}
+
 // wantCaught checks that the caught workers are those of the first job for a segment.
 func (w *world) wantCaught(index uint32) {
 	w.t.Helper()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	first := w.tasks[slices.IndexFunc(w.tasks, func(t actors.Task) bool { return t.Spec.Segment.Index == index })]
+	first := w.firstJob(index)
 	for _, task := range w.tasks {
 		caught := slices.ContainsFunc(w.caught, func(key []byte) bool { return bytes.Equal(key, task.Worker) })
-		if caught != (task.Job == first.Job) {
+		if caught != (task.Job == first) {
 			w.t.Errorf("a worker of segment %d: caught is %t", task.Spec.Segment.Index, caught)
 		}
 	}
