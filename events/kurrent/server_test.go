@@ -132,8 +132,8 @@ func TestServerWithoutBatchAppend(t *testing.T) {
 	if _, err := l.Append(t.Context(), "s", events.At(1), eventstest.Draft("A")); !errors.As(err, &conflict) || conflict.Got != events.At(4) {
 		t.Errorf("conflict: %v", err)
 	}
-	if calls.Load() != 6 {
-		t.Errorf("%d calls, want 6", calls.Load())
+	if batches.Load() != 0 || calls.Load() != 6 {
+		t.Errorf("%d further batches and %d calls, want 0 and 6", batches.Load(), calls.Load())
 	}
 }
 
