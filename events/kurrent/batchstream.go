@@ -91,21 +91,6 @@ func (ls *batchStreams) open(caller, life context.Context, cc *grpc.ClientConn) 
 	return ln, nil
 }
 
-// register adds p to the pending appends of a stream, and returns that stream and the sequence
-// number of p.
-func (ls *batchStreams) register(caller, life context.Context, cc *grpc.ClientConn, p *batchAppend) (*batchStream, uint64, error) {
-	for attempt := 0; ; attempt++ {
-		ln, err := ls.open(caller, life, cc)
-		if err != nil {
-			return nil, 0, err
-		}
-		n, err := ln.add(p)
-		if err == nil || attempt == 2 {
-			return ln, n, err
-		}
-	}
-}
-
 func (ln *batchStream) send() {
 	for {
 		select {
@@ -184,7 +169,7 @@ func (ln *batchStream) abandon(n uint64, timeout time.Duration) {
 // *events.Conflict.
 func (l *Log) appendBatched(ctx context.Context, cc *grpc.ClientConn, stream string, want events.Expect, evs []events.Draft) (events.Appended, error) {
 	p := &batchAppend{stream: stream, want: want, result: make(chan batchResult, 1)}
-	ln, n, err := l.batches.register(ctx, l.lifetime, cc, p)
+	ln, n, err := register(func() (*batchStream, error) { return l.batches.open(ctx, l.lifetime, cc) }, p)
 	if err != nil {
 		return events.Appended{}, err
 	}

@@ -38,17 +38,17 @@ func (l linkedLog) AppendChains(ctx context.Context, appends []events.Chained) (
 }
 
 func (l linkedLog) appendChains(ctx context.Context, appends []events.Chained, size int) ([]events.Outcome, error) {
-	k, blob, err := l.openChainLink(ctx)
-	if err != nil || len(appends) == 0 {
-		return nil, err
-	}
 	results := make(chan linkResult, len(appends))
 	calls := make([]*linkAppend, len(appends))
 	for i, a := range appends {
 		calls[i] = &linkAppend{parts: a.Parts, index: i, result: results}
 	}
-	first, err := k.add(calls...)
-	if err != nil {
+	var blob uint64
+	k, first, err := register(func() (k *logLink, err error) {
+		k, blob, err = l.openChainLink(ctx)
+		return k, err
+	}, calls...)
+	if err != nil || len(appends) == 0 {
 		return nil, err
 	}
 	outcomes := make([]events.Outcome, len(appends))

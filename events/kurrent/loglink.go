@@ -315,19 +315,13 @@ func expectFromNumber(n int64) events.Expect {
 // appendOverLink makes one append over the log link.
 func (l *Log) appendOverLink(ctx context.Context, cc *grpc.ClientConn, parts []events.Batch) ([]events.Appended, error) {
 	o := &linkAppend{parts: parts, result: make(chan linkResult, 1)}
-	var k *logLink
-	var n, blob uint64
-	for attempt := 0; ; attempt++ {
-		var err error
-		if k, blob, err = l.openLink(cc); err != nil {
-			return nil, err
-		}
-		if n, err = k.add(o); err == nil {
-			break
-		}
-		if attempt == 2 {
-			return nil, err
-		}
+	var blob uint64
+	k, n, err := register(func() (k *logLink, err error) {
+		k, blob, err = l.openLink(cc)
+		return k, err
+	}, o)
+	if err != nil {
+		return nil, err
 	}
 	timeout := time.Duration(0)
 	if end, ok := ctx.Deadline(); ok {

@@ -1,9 +1,12 @@
 package kurrent
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events"
 )
 
 // pendingCalls tracks the requests that await a response on one long-lived gRPC stream, by sequence
@@ -61,4 +64,32 @@ func (d *pendingCalls[P]) close(err error) map[uint64]P {
 	all := d.waiting
 	d.err, d.waiting = err, nil
 	return all
+}
+
+// registerAttempts limits the streams that register tries.
+const registerAttempts = 3
+
+// register adds requests to the pending calls of the stream that open returns. It returns that stream
+// and the sequence number of the first request.
+//
+// A stream can end before it has taken the requests. Nothing has been sent then, so register opens
+// another one, unless the server has refused the stream and would refuse the next one too.
+func register[P any, S interface{ add(...P) (uint64, error) }](open func() (S, error), requests ...P) (S, uint64, error) {
+	for attempt := 1; ; attempt++ {
+		stream, err := open()
+		if err != nil {
+			return stream, 0, err
+		}
+		first, err := stream.add(requests...)
+		if err == nil || refusesStream(err) || attempt == registerAttempts {
+			return stream, first, err
+		}
+	}
+}
+
+// refusesStream reports whether the node takes no stream of this kind: it lacks the method, or is not
+// the leader.
+func refusesStream(err error) bool {
+	_, redirect := errors.AsType[*notLeaderError](err)
+	return redirect || errors.Is(err, events.ErrUnsupported)
 }

@@ -77,21 +77,6 @@ func TestStalledSubscriptionIsReplaced(t *testing.T) {
 	}
 }
 
-// appendAfterRefusal makes five appends, and requires that only the first meets refusals. It can meet three, because a
-// stream that ends before it has taken the append is opened again.
-func appendAfterRefusal(t *testing.T, l events.Log, refusals *atomic.Int64) {
-	t.Helper()
-	for i := range 5 {
-		got, err := l.Append(t.Context(), "s", events.Any, eventstest.Draft("A"))
-		if err != nil || got.Rev != uint64(i) {
-			t.Fatalf("append %d: %+v, %v", i, got, err)
-		}
-		if n := refusals.Swap(0); (n > 0) != (i == 0) || n > 3 {
-			t.Errorf("append %d met %d refusals", i, n)
-		}
-	}
-}
-
 // TestRedirectToLeader uses a node that rejects appends and returns the leader's address.
 func TestRedirectToLeader(t *testing.T) {
 	leader := serve(t, memlog.New(), esdbserver.Config{})
@@ -107,7 +92,15 @@ func TestRedirectToLeader(t *testing.T) {
 	}
 	p.refuse.Store(&refuse)
 	l := open(t, "kurrentdb://"+p.addr+"?tls=false", kurrent.Options{})
-	appendAfterRefusal(t, l, &refused)
+	for i := range 3 {
+		got, err := l.Append(t.Context(), "s", events.Any, eventstest.Draft("A"))
+		if err != nil || got.Rev != uint64(i) {
+			t.Fatalf("append %d: %+v, %v", i, got, err)
+		}
+	}
+	if refused.Load() != 1 {
+		t.Errorf("the follower received %d appends, want 1", refused.Load())
+	}
 }
 
 // TestServerWithoutBatchAppend checks the fallback to one call per append.
@@ -127,13 +120,18 @@ func TestServerWithoutBatchAppend(t *testing.T) {
 	}
 	p.refuse.Store(&refuse)
 	l := open(t, "esdb://"+p.addr+"?tls=false", kurrent.Options{Plain: true})
-	appendAfterRefusal(t, l, &batches)
+	for i := range 5 {
+		got, err := l.Append(t.Context(), "s", events.Any, eventstest.Draft("A"))
+		if err != nil || got.Rev != uint64(i) {
+			t.Fatalf("append %d: %+v, %v", i, got, err)
+		}
+	}
 	var conflict *events.Conflict
 	if _, err := l.Append(t.Context(), "s", events.At(1), eventstest.Draft("A")); !errors.As(err, &conflict) || conflict.Got != events.At(4) {
 		t.Errorf("conflict: %v", err)
 	}
-	if batches.Load() != 0 || calls.Load() != 6 {
-		t.Errorf("%d further batches and %d calls, want 0 and 6", batches.Load(), calls.Load())
+	if batches.Load() != 1 || calls.Load() != 6 {
+		t.Errorf("%d batches, %d calls", batches.Load(), calls.Load())
 	}
 }
 
