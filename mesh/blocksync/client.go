@@ -146,15 +146,14 @@ func (c *Client) allPeers() []peer.ID {
 }
 
 // Target returns the (f+1)-th highest height that the validators report. If at most f are faulty,
-// at least one honest validator has reached it. Target returns 0 if too few respond.
+// at least one honest validator has reached it. Target returns 0 if too few respond, and also an error
+// if ctx ended first. It uses the answers that arrived by then, so that a silent validator cannot make
+// every call fail.
 func (c *Client) Target(ctx context.Context) (uint64, error) {
 	ids, faults := c.validators()
 	answers := c.statuses(ctx, c.ranks.sort(ids, time.Now()))
-	if err := ctx.Err(); err != nil {
-		return 0, context.Cause(ctx)
-	}
 	if len(answers) <= faults {
-		return 0, nil
+		return 0, context.Cause(ctx)
 	}
 	return answers[faults].status.Height, nil
 }

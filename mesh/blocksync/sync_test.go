@@ -1,6 +1,7 @@
 package blocksync
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,7 +13,9 @@ import (
 	"testing"
 
 	"github.com/libp2p/go-libp2p/core/host"
+	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/libp2p/go-msgio/pbio"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -79,6 +82,38 @@ func TestPull(t *testing.T) {
 	checkSameState(t, joined, m)
 	if err := c.Pull(t.Context(), 141, 150, take); !errors.Is(err, ErrNobody) {
 		t.Fatalf("Pull of nonexistent blocks: got %v, want ErrNobody", err)
+	}
+}
+
+// TestTargetWithASilentValidator checks that the answers that arrive in time count, although the
+// caller's context ends while another is missing.
+func TestTargetWithASilentValidator(t *testing.T) {
+	m := chaintest.New(t, 4, 2)
+	// The client resets a stream once it has read the answer.
+	read := make(chan struct{}, 3)
+	answer := func(s network.Stream) {
+		for pbio.NewDelimitedWriter(s).WriteMsg(statusMessage(m, 7)) == nil {
+		}
+		read <- struct{}{}
+	}
+	silent := newScriptedHost(t, 2, func(network.Stream) {}, nil)
+	first, second := newScriptedHost(t, 0, answer, nil), newScriptedHost(t, 1, answer, nil)
+	target := func(answering ...host.Host) (uint64, error) {
+		c, _ := newJoinerWithKey(t, m, 5000+len(answering), append(answering, silent)...)
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			for range answering {
+				<-read
+			}
+			cancel()
+		}()
+		return c.Target(ctx)
+	}
+	if h, err := target(first, second); h != 7 || err != nil {
+		t.Errorf("with two answers: %d, %v; want 7", h, err)
+	}
+	if h, err := target(first); h != 0 || !errors.Is(err, context.Canceled) {
+		t.Errorf("with one answer: %d, %v; want the context's error", h, err)
 	}
 }
 
