@@ -44,6 +44,7 @@ type ballot struct {
 	votes    map[Key]*ledgerv1.Vote
 	invited  map[Key]bool // idle peers that were sent transactions since the last tick
 	ticks    int          // since this validator voted
+	repeats  repeatSchedule
 }
 
 // newBallot returns the ballot for the next block, or nil if this key is no longer a validator's.
@@ -236,16 +237,29 @@ func (b *ballot) certify() {
 // tick repeats whatever a peer may have missed.
 func (b *ballot) tick() {
 	clear(b.invited)
-	switch {
-	case b.comet != nil:
+	busy := b.comet != nil || len(b.awaited()) > 0 || len(b.votes) > 0
+	if busy && b.repeats.tick() {
+		b.repeat()
+	}
+	if b.votes[b.e.self] != nil {
+		b.spreadDecision()
+	}
+}
+
+// repeat sends this validator's status, and its Vote if it has one.
+func (b *ballot) repeat() {
+	if b.comet != nil {
 		b.comet.tick()
-	case len(b.awaited()) > 0 || len(b.votes) > 0:
+	} else {
 		b.broadcast(frameStatus, nil)
 	}
-	if b.votes[b.e.self] == nil {
-		return
+	if b.votes[b.e.self] != nil {
+		b.broadcastVote()
 	}
-	b.broadcastVote()
+}
+
+// spreadDecision sends the decision to the peers whose Vote is missing, if it is this validator's turn.
+func (b *ballot) spreadDecision() {
 	b.ticks++
 	n, own := len(b.members.keys), slices.Index(b.members.keys, b.e.self)
 	for i, k := range b.members.keys {

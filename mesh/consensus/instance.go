@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// ticksPerHeartbeat is how often, per heartbeat, a validator repeats its status and its Vote while
-// a block is being decided, and checks whether it lags.
+// ticksPerHeartbeat is how often, per heartbeat, a validator checks whether it lags. While a block is
+// being decided, it repeats its status and its Vote at most that often; see repeatSchedule.
 const ticksPerHeartbeat = 10
 
 // instance is a period in which this validator votes. Its goroutine holds one ballot after another,

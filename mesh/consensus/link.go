@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	cmt "github.com/cometbft/cometbft/consensus"
 	cmttypes "github.com/cometbft/cometbft/consensus/types"
@@ -15,6 +16,8 @@ import (
 	"github.com/cometbft/cometbft/types"
 	gogoproto "github.com/cosmos/gogoproto/proto"
 	"golang.org/x/time/rate"
+
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // linkHeader begins the frames between two runs of CometBFT. It is encoded as four big-endian numbers.
@@ -250,7 +253,18 @@ func (p *remote) Send(e p2p.Envelope) bool {
 		return true
 	}
 	p.l.send(p, e.Message)
+	if _, ok := e.Message.(*conspb.VoteSetMaj23); ok {
+		p.l.delayClaims()
+	}
 	return true
+}
+
+// delayClaims makes the reactor's claims of a majority follow the ballot's repeatSchedule. The reactor
+// repeats them at a fixed rate, in a goroutine that sends nothing else, and the peer answers each one.
+func (l *link) delayClaims() {
+	b := l.c.b
+	skipped := time.Duration(b.repeats.interval() - 1)
+	_ = ctxtime.Sleep(l.ctx, skipped*b.e.cfg.Heartbeat/ticksPerHeartbeat) // A closed link sends nothing.
 }
 
 // step returns the latest step that the peer has announced.

@@ -45,6 +45,10 @@ type stage struct {
 	freshLog bool // sets Config.FreshLog
 	skipWait bool // sets Config.SkipUpgradeWait
 
+	// These fields are set before the first player starts.
+	perFrame time.Duration         // how long a player takes for each frame of a peer
+	onPoll   func(context.Context) // if set, is called first by each poll of the peers' heights
+
 	mu       sync.Mutex
 	rule     rule
 	delay    time.Duration
@@ -440,7 +444,7 @@ func (e *stageEnd) serve(from *player, queue chan timedFrame) {
 		case <-e.done:
 			return
 		case f := <-queue:
-			time.Sleep(time.Until(f.due))
+			time.Sleep(max(time.Until(f.due), e.s.perFrame))
 			if err := e.receive(from.key, f.encoded); err != nil && !from.faulty {
 				e.s.t.Errorf("player %d bans the honest player %d: %v", e.p.number, from.number, err)
 			}
@@ -474,7 +478,13 @@ func (p stagePuller) sources() []*toy {
 	return ledgers
 }
 
-func (p stagePuller) Target(context.Context) (uint64, error) {
+func (p stagePuller) Target(ctx context.Context) (uint64, error) {
+	if p.s.onPoll != nil {
+		p.s.onPoll(ctx)
+		if ctx.Err() != nil {
+			return 0, ctx.Err()
+		}
+	}
 	var heights []uint64
 	for _, ledger := range p.sources() {
 		heights = append(heights, ledger.Height())

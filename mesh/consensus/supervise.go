@@ -16,6 +16,9 @@ const maxFailures = 5
 // maxClaimedLag bounds the number of blocks that are requested on the word of one peer.
 const maxClaimedLag = 64
 
+// maxPollInterval is the longest time between two polls of the peers' heights, in heartbeats.
+const maxPollInterval = 8
+
 // supervisor decides when this validator votes. It alone starts and stops instances. Its fields are
 // owned by the engine's goroutine.
 type supervisor struct {
@@ -31,12 +34,15 @@ type supervisor struct {
 	ticks      int
 	lastHeight uint64 // height at the previous tick
 	behind     bool   // at the previous tick, a later block was said to exist
+
+	pollInterval int // in heartbeats; see poll
+	nextPoll     int // the first tick at which a poll is due
 }
 
 // run is the engine's goroutine. It supervises instances until ctx is done.
 func (e *Engine) run(ctx context.Context) {
 	defer close(e.done)
-	s := &supervisor{e: e}
+	s := &supervisor{e: e, pollInterval: 1}
 	s.own = e.Height() - min(e.Height(), e.cfg.History.Fetched)
 	defer s.stop()
 	ticker := time.NewTicker(e.cfg.Heartbeat / ticksPerHeartbeat)
@@ -97,8 +103,7 @@ func (s *supervisor) start(ctx context.Context) {
 	if e.failure.Load() != nil {
 		return
 	}
-	target := e.knownHeight(ctx)
-	e.pull(ctx, target)
+	target := s.catchUp(ctx)
 	if e.failure.Load() != nil || ctx.Err() != nil {
 		return
 	}
@@ -124,6 +129,23 @@ func (s *supervisor) start(ctx context.Context) {
 	e.role.Store(Validator)
 }
 
+// catchUp pulls missing blocks, and returns the highest height that the chain is known to have reached.
+// A validator polls even if no poll is due, because the answer may forbid it to vote. The announced
+// blocks come first, because one of them may make this node a validator.
+func (s *supervisor) catchUp(ctx context.Context) uint64 {
+	e := s.e
+	pulled := e.announced.Load()
+	e.pull(ctx, pulled)
+	if e.failure.Load() != nil || !e.members().has(e.self) && !s.pollIsDue() {
+		return pulled
+	}
+	target := max(s.poll(ctx), e.announced.Load())
+	if target > pulled {
+		e.pull(ctx, target)
+	}
+	return target
+}
+
 func (s *supervisor) stop() {
 	if s.in == nil {
 		return
@@ -139,8 +161,8 @@ func (s *supervisor) stop() {
 
 // checkLag pulls the blocks that a voting validator has missed. The instance then continues at the
 // new height. A lag of one block must last for a tick, because it also arises between a peer's
-// commit and this node's commit of the same block. While no block arrives, the peers are asked for
-// their heights once per heartbeat, because announcements may be lost. They are also asked for a block
+// commit and this node's commit of the same block. While no block arrives, the peers are polled for
+// their heights, because announcements may be lost. They are also asked once per heartbeat for a block
 // that this validator has voted for. Its certificate may be held only by a validator that the block
 // has removed, which sends no more frames and does not count towards the height.
 func (s *supervisor) checkLag(ctx context.Context) {
@@ -152,7 +174,10 @@ func (s *supervisor) checkLag(ctx context.Context) {
 	unchanged := height == s.lastHeight
 	target := max(e.announced.Load(), min(e.claimed.Swap(0), height+maxClaimedLag))
 	if unchanged && s.ticks%ticksPerHeartbeat == 0 {
-		target = max(target, e.knownHeight(ctx), s.in.voted.Load())
+		if s.pollIsDue() {
+			target = max(target, s.poll(ctx))
+		}
+		target = max(target, s.in.voted.Load())
 	}
 	confirmed := unchanged && (s.behind || s.ticks%ticksPerHeartbeat == 0)
 	s.lastHeight = height
@@ -163,15 +188,27 @@ func (s *supervisor) checkLag(ctx context.Context) {
 	}
 }
 
-// knownHeight returns the highest height that the chain is known to have reached.
-func (e *Engine) knownHeight(ctx context.Context) uint64 {
+func (s *supervisor) pollIsDue() bool { return s.ticks >= s.nextPoll }
+
+// poll asks the peers for the chain's height, and returns 0 if too few answer.
+//
+// A poll opens a stream to every validator. If the validators are too busy to answer in time, further
+// polls only delay their votes, and so prolong the wait for a block that causes the polls. The interval
+// therefore doubles after each timeout, and halves after any other poll, down to one heartbeat.
+func (s *supervisor) poll(ctx context.Context) uint64 {
+	e := s.e
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.Heartbeat)
 	defer cancel()
-	t, err := e.cfg.Puller.Target(ctx)
+	target, err := e.cfg.Puller.Target(ctx)
 	if err != nil {
 		e.log.Debug("cannot get the chain height from peers", "err", err)
+		s.pollInterval = min(2*s.pollInterval, maxPollInterval)
+	} else {
+		s.pollInterval = max(s.pollInterval/2, 1)
 	}
-	return max(t, e.announced.Load())
+	heartbeats := s.ticks / ticksPerHeartbeat
+	s.nextPoll = (heartbeats + s.pollInterval) * ticksPerHeartbeat
+	return target
 }
 
 // pull fetches and commits the blocks that this engine lacks, up to the height target.

@@ -97,6 +97,20 @@ func (n *Node) noteHeight(height uint64) {
 	}
 }
 
+// puller is the engine's consensus.Puller. It records the heights that the engine learns from peers, so
+// that the node need not ask them too.
+type puller struct{ n *Node }
+
+func (p puller) Target(ctx context.Context) (uint64, error) {
+	target, err := p.n.client.Target(ctx)
+	p.n.noteHeight(target)
+	return target, err
+}
+
+func (p puller) Pull(ctx context.Context, from, to uint64, accept func(*ledgerv1.CertifiedBlock) error) error {
+	return p.n.client.Pull(ctx, from, to, accept)
+}
+
 // faultyPeer is a peer that sent provably invalid data.
 type faultyPeer struct {
 	id  peer.ID

@@ -71,7 +71,7 @@ func (n *Node) votesDir() string { return filepath.Join(n.cfg.Dir, "votes") }
 func (n *Node) openEngine() (*consensus.Engine, error) {
 	return consensus.Open(consensus.Config{
 		Chain: n.chain.ID(), Key: n.cfg.Key, Dir: n.votesDir(), History: n.history(),
-		Application: ordered.Application{Chain: n.chain}, Transport: consensus.NewStreams(n.mesh.Host(), n.log), Puller: n.client,
+		Application: ordered.Application{Chain: n.chain}, Transport: consensus.NewStreams(n.mesh.Host(), n.log), Puller: puller{n: n},
 		Heartbeat: n.cfg.Heartbeat, FreshLog: n.cfg.FreshLog, Restored: n.restored(), OnEquivocation: n.accuser.reportDoubleVote, OnFailure: n.fail, Log: n.log,
 		OnRoundEquivocation: n.accuser.reportRoundVotes, OnHangupReset: n.cfg.OnHangupReset, SkipUpgradeWait: n.cfg.SkipUpgradeWait,
 	})
@@ -137,7 +137,7 @@ func (n *Node) expectsPeers() bool {
 }
 
 // waitUntilStuck returns when ctx is done, or when the given number of consecutive checks found
-// peers ahead and no local progress.
+// peers ahead and no local progress. The checks rely on the engine's polls; see puller.
 //
 // If no peer was reachable before the engine was opened, it also queries the height whenever a peer
 // connects, and returns at once if the node is more than maxEngineLag blocks behind. Such a node
@@ -173,7 +173,7 @@ func (n *Node) waitUntilStuck(ctx context.Context, checks int) {
 			n.sync.Store(&Sync{Phase: Current})
 			continue
 		}
-		if n.networkHeight(ctx) <= h && !n.followerIsAhead(ctx) {
+		if n.highestKnown.Load() <= h && !n.followerIsAhead(ctx) {
 			behind = 0
 			continue
 		}
@@ -199,10 +199,6 @@ func (n *Node) networkHeight(ctx context.Context) uint64 {
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Heartbeat)
 	defer cancel()
-	target, err := n.client.Target(ctx)
-	if err != nil {
-		return 0
-	}
-	n.noteHeight(target)
+	target, _ := puller{n: n}.Target(ctx) // It is 0 after an error.
 	return target
 }
