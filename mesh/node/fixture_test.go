@@ -27,12 +27,9 @@ const timeout = 2 * time.Minute
 const heartbeat = time.Second
 
 // TestMain runs up to eight tests at once unless -parallel is given, because the tests mostly wait
-// for heartbeats rather than use the CPU. Under the race detector, the periodic work of their thirty
-// nodes can exceed what the CPUs can do, so the default applies there.
+// for heartbeats rather than use the CPU.
 func TestMain(m *testing.M) {
-	if !soaktest.Race {
-		soaktest.SetParallel(8)
-	}
+	soaktest.SetParallel(8)
 	soaktest.MainWithLeakCheck(m)
 }
 
