@@ -146,16 +146,20 @@ func (c *Client) allPeers() []peer.ID {
 }
 
 // Target returns the (f+1)-th highest height that the validators report. If at most f are faulty,
-// at least one honest validator has reached it. Target returns 0 if too few respond, and also an error
-// if ctx ended first. It uses the answers that arrived by then, so that a silent validator cannot make
-// every call fail.
+// at least one honest validator has reached it. It uses the answers that arrive before ctx ends, so that a
+// silent validator cannot make every call fail. If too few respond, it returns 0, and also an error if
+// ctx ended or a request timed out.
 func (c *Client) Target(ctx context.Context) (uint64, error) {
 	ids, faults := c.validators()
-	answers := c.statuses(ctx, c.ranks.sort(ids, time.Now()))
-	if len(answers) <= faults {
-		return 0, context.Cause(ctx)
+	began := time.Now()
+	answers := c.statuses(ctx, c.ranks.sort(ids, began))
+	switch {
+	case len(answers) > faults:
+		return answers[faults].status.Height, nil
+	case time.Since(began) >= c.cfg.Patience.Status: // The requests run concurrently.
+		return 0, fmt.Errorf("%d validators answered within %s: %w", len(answers), c.cfg.Patience.Status, context.DeadlineExceeded)
 	}
-	return answers[faults].status.Height, nil
+	return 0, context.Cause(ctx)
 }
 
 // Heights returns the heights that the given peers claim to have reached. It omits those that do not respond.

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/host"
 	"github.com/libp2p/go-libp2p/core/network"
@@ -99,7 +100,7 @@ func TestTargetWithASilentValidator(t *testing.T) {
 	silent := newScriptedHost(t, 2, func(network.Stream) {}, nil)
 	first, second := newScriptedHost(t, 0, answer, nil), newScriptedHost(t, 1, answer, nil)
 	target := func(answering ...host.Host) (uint64, error) {
-		c, _ := newJoinerWithKey(t, m, 5000+len(answering), append(answering, silent)...)
+		c, _ := newJoinerWithKey(t, m, 5001+len(answering), append(answering, silent)...)
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
 			for range answering {
@@ -114,6 +115,10 @@ func TestTargetWithASilentValidator(t *testing.T) {
 	}
 	if h, err := target(first); h != 0 || !errors.Is(err, context.Canceled) {
 		t.Errorf("with one answer: %d, %v; want the context's error", h, err)
+	}
+	c, _ := newJoiner(t, m, Config{Patience: Timeouts{Status: 50 * time.Millisecond}}, silent)
+	if h, err := c.Target(t.Context()); h != 0 || !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("after the timeout of the request: %d, %v; want context.DeadlineExceeded", h, err)
 	}
 }
 

@@ -249,7 +249,7 @@ func (b *ballot) tick() {
 // repeat sends this validator's status, and its Vote if it has one.
 func (b *ballot) repeat() {
 	if b.comet != nil {
-		b.comet.tick()
+		b.comet.repeat()
 	} else {
 		b.broadcast(frameStatus, nil)
 	}

@@ -153,9 +153,9 @@ func (c *comet) receive(from Key, f frame) error {
 	return nil
 }
 
-func (c *comet) tick() {
+func (c *comet) repeat() {
 	for _, l := range c.links {
-		l.tick()
+		l.repeat()
 	}
 	if rs := c.state.GetRoundState(); rs.Step == cmttypes.RoundStepCommit {
 		c.spreadCommit(rs.Votes.Precommits(rs.CommitRound))

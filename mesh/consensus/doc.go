@@ -33,7 +33,7 @@
 //
 //   - supervise.go catches up, and starts an instance whenever eligibility.go lets the key vote.
 //   - instance.go holds one ballot after another, and ballot.go takes one height to its certificate.
-//   - repeat.go slows the repeats of a long ballot, so that they cannot overload the validators.
+//   - repeat.go slows the repeats of a long ballot, so that busy validators can catch up.
 //   - rounds.go defines the one-block chain, comet.go runs it, and proposals.go is its application.
 //   - link.go hides lost frames from CometBFT, and gate.go protects it from faulty peers.
 //   - signer.go, votelog.go and wal.go keep a key from contradicting itself after a crash.

@@ -210,7 +210,7 @@ func (e *Engine) Validators() *ledgerv1.ValidatorSet {
 func (e *Engine) Height() uint64 { return e.height.Load() }
 
 // Heard notifies the engine that a block exists at the given height. The caller MUST have verified
-// that block's certificate.
+// that block's certificate, or have the height from Puller.Target.
 func (e *Engine) Heard(height uint64) {
 	for {
 		h := e.announced.Load()

@@ -55,8 +55,8 @@ type link struct {
 	// The instance's goroutine owns the remaining fields.
 	received    uint64 // the peer's last Sent
 	peerGaps    uint64 // the peer's last Gaps
-	stale       bool   // the next tick must reconnect
-	reconnected bool   // since the last tick
+	stale       bool   // the next repeat must reconnect
+	reconnected bool   // since the last repeat
 }
 
 func newLink(c *comet, key Key) *link {
@@ -103,9 +103,9 @@ func (l *link) current() *remote {
 
 func (l *link) sendCurrent(m gogoproto.Message) { l.send(l.current(), m) }
 
-// tick repairs the connection if the peer has missed frames, and sends a status, by which the peer
+// repeat repairs the connection if the peer has missed frames, and sends a status, by which the peer
 // notices the loss of the latest ones.
-func (l *link) tick() {
+func (l *link) repeat() {
 	l.reconnected = false
 	if l.stale {
 		l.connect(l.current().step())
@@ -114,7 +114,7 @@ func (l *link) tick() {
 }
 
 // connect presents the peer to the reactor as newly connected and at the given step. The reactor
-// starts three goroutines for each connection, so it does so at most once per tick.
+// starts three goroutines for each connection, so it does so at most once per repeat.
 func (l *link) connect(step *conspb.NewRoundStep) {
 	p := &remote{l: l}
 	l.c.reactor.InitPeer(p)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -77,4 +78,30 @@ func TestPollsBackOffWhilePeersAnswerLate(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestOnlyAValidatorPollsAfterAnAnnouncement announces old blocks to an observer. Only a poll can reveal
+// the later ones, which a new validator must know before it votes.
+func TestOnlyAValidatorPollsAfterAnAnnouncement(t *testing.T) {
+	t.Parallel()
+	play(t, 4, func(s *stage) {
+		s.boot()
+		s.await(s.submit())
+		election := validatorsTx(testSet(2, 0, 1, 2, 3, 4))
+		s.must(s.players[playerA].engine.Submit(t.Context(), election))
+		s.await(election)
+		s.await(s.submit())
+
+		observer := s.add(4)
+		s.only(func(from, to int, _ frame) bool { return from != observer.number && to != observer.number })
+		s.boot() // The observer's first poll finds nobody. No time passes, so no other is due.
+		s.only(nil)
+		for _, step := range []struct{ announced, want uint64 }{{announced: 1, want: 1}, {announced: 2, want: 3}} {
+			observer.engine.Heard(step.announced)
+			synctest.Wait()
+			if got := observer.engine.Height(); got != step.want {
+				t.Errorf("after the announcement of block %d it is at block %d, want %d", step.announced, got, step.want)
+			}
+		}
+	})
 }

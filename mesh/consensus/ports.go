@@ -64,8 +64,8 @@ type Application interface {
 // every certificate.
 type Puller interface {
 	// Target returns the (f+1)-th highest height that validators report, which at least one honest
-	// validator has therefore reached. It returns 0 if too few respond, and also an error if ctx ended
-	// before enough had.
+	// validator has therefore reached. If too few respond, it returns 0, and also an error if it gave
+	// up waiting for them. The engine then asks less often.
 	Target(ctx context.Context) (uint64, error)
 	// Pull fetches the blocks from..to, inclusive, and passes them to accept in order. It stops
 	// when accept rejects a block or no more are available.
