@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"flag"
 	"fmt"
 	"iter"
@@ -285,6 +286,32 @@ func TestReleasedSegmentCanBeCorrected(t *testing.T) {
 		}
 		f.wantStates(0)
 		f.wantCleanAudit(f.content())
+	})
+}
+
+// The referee stores a state and then confirms it. The job may release that state in between.
+func TestConfirmedStateIsAlwaysStored(t *testing.T) {
+	runFleet(t, 1000, func(t *testing.T, f *fleet) {
+		id := f.submitChain("input", 1000)
+		confirm := func(n uint32) (state *eventv1.BlobRef, err error) {
+			c := &eventv1.ConfirmSegments{Length: n, State: f.job(id).Chain().At(n - 1).Output}
+			return c.State, f.do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_ConfirmSegments{ConfirmSegments: c}})
+		}
+		time.Sleep(3*segmentTime + segmentTime/2)
+		if c := f.job(id).Chain(); c.Len() != 3 || !segment.SameWorkers(c.At(1).Workers, c.At(2).Workers) {
+			t.Fatal("the job still needs its second state")
+		}
+		released, err := confirm(2)
+		f.must(err)
+		time.Sleep(settleTime)
+		if _, err := confirm(4); !errors.Is(err, actors.ErrErasing) {
+			t.Errorf("the confirmation of an erased state returned %v", err)
+		}
+		time.Sleep(settleTime)
+		_, err = f.content().Get(t.Context(), [32]byte(released.Sha256))
+		if n := f.job(id).Chain().Confirmed; n != 2 || err != nil {
+			t.Errorf("%d segments are confirmed, want 2; reading their state: %v", n, err)
+		}
 	})
 }
 

@@ -74,6 +74,8 @@ type world struct {
 	mu          sync.Mutex
 	blobs       map[[32]byte][]byte
 	holds       map[[32]byte]map[string]bool // the jobs that hold a state
+	justPut     map[[32]byte][]byte          // the blobs that were put at the time putAt
+	putAt       time.Time
 	open        map[string]bool
 	workers     int
 	caught      [][]byte
@@ -188,6 +190,11 @@ func (w *world) hold(id string, held, released []*eventv1.BlobRef) {
 			w.holds[sum] = map[string]bool{}
 		}
 		w.holds[sum][id] = true
+		// A release can fall between the storing of a state and the fact that holds it. A real store keeps
+		// the state then; see TestConfirmedStateIsAlwaysStored in package deleter.
+		if data, found := w.justPut[sum]; found && time.Now().Equal(w.putAt) {
+			w.blobs[sum] = data
+		}
 	}
 	for _, ref := range released {
 		sum := [32]byte(ref.Sha256)
@@ -217,7 +224,13 @@ func (w *world) Put(_ context.Context, data []byte) (*eventv1.BlobRef, error) {
 func (w *world) put(data []byte) *eventv1.BlobRef {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.blobs[sha256.Sum256(data)] = data
+	if now := time.Now(); !now.Equal(w.putAt) {
+		w.putAt = now
+		w.justPut = map[[32]byte][]byte{}
+	}
+	sum := sha256.Sum256(data)
+	w.blobs[sum] = data
+	w.justPut[sum] = data
 	return segment.RefOf(data)
 }
 
